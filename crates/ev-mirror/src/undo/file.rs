@@ -9,7 +9,10 @@ use std::path::{Path, PathBuf};
 use ev_storage::durable::sync_folder_of;
 
 use super::pieces::{self, AHEAD_BYTES_MAX, Pieces};
-use super::record::{self, Block, HeaderError, Kind, RECORD_BYTES, RECORDS_OFFSET, UNDO_BLOCK_BYTES, UNDO_PIECE_BYTES};
+use super::record::{
+    self, Block, FLUSHED_BYTES, FLUSHED_OFFSET, HeaderError, Kind, RECORD_BYTES, RECORDS_OFFSET, UNDO_BLOCK_BYTES,
+    UNDO_PIECE_BYTES,
+};
 use super::{UndoError, UndoIdentity, UndoPaths, io_error, temporary};
 use crate::cache;
 use crate::extent::Extent;
@@ -106,7 +109,7 @@ impl UndoFile {
             return Ok(());
         }
         self.append(&mut records)?;
-        self.file.sync_data().map_err(io_error("flush", &self.path))?;
+        self.flush()?;
         for offset in added {
             set(&mut self.saved, offset);
         }
@@ -134,10 +137,17 @@ impl UndoFile {
             record::append_piece(&mut records, self.identity, *piece);
         }
         self.append(&mut records)?;
-        self.file.sync_data().map_err(io_error("flush", &self.path))?;
+        self.flush()?;
         for piece in cloned {
             set_all(&mut self.saved, piece, size_bytes);
         }
+        Ok(())
+    }
+
+    fn flush(&self) -> Result<(), UndoError> {
+        self.file.sync_data().map_err(io_error("flush", &self.path))?;
+        // The records are durable, whether this is written or not. It becomes durable with the next flush.
+        let _ = self.file.write_all_at(&record::encode_flushed(self.end), FLUSHED_OFFSET);
         Ok(())
     }
 
@@ -173,19 +183,32 @@ fn check_header(file: &File, path: &Path, identity: UndoIdentity) -> Result<bool
     let read = file.read_exact_at(&mut page, 0);
     match read {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            return Err(UndoError::Other { path: path.to_owned() });
+            return Err(UndoError::Damaged { path: path.to_owned() });
         }
         other => other.map_err(io_error("read", path))?,
     }
     match record::decode_header(&page) {
         Ok((found, with_pieces)) if found == identity => Ok(with_pieces),
-        Ok(_) | Err(HeaderError::NotUndo) => Err(UndoError::Other { path: path.to_owned() }),
+        Ok(_) => Err(UndoError::Other { path: path.to_owned() }),
+        Err(HeaderError::NotUndo) => Err(UndoError::Damaged { path: path.to_owned() }),
         Err(HeaderError::NewerVersion(version)) => Err(UndoError::NewerVersion { path: path.to_owned(), version }),
     }
 }
 
-/// Gives each whole record with its data, in order, and returns where the last one ends.
+/// Gives each whole record with its data, in order, and returns where the last one ends. Fails if a record that was flushed is not whole.
 fn for_each_block(
+    file: &File,
+    path: &Path,
+    identity: UndoIdentity,
+    each: impl FnMut(Block, &[u8]) -> Result<(), UndoError>,
+) -> Result<u64, UndoError> {
+    let mut flushed = [0; FLUSHED_BYTES];
+    file.read_exact_at(&mut flushed, FLUSHED_OFFSET).map_err(io_error("read", path))?;
+    let end = until_first_fault(file, path, identity, each)?;
+    if end < record::decode_flushed(&flushed) { Err(UndoError::Damaged { path: path.to_owned() }) } else { Ok(end) }
+}
+
+fn until_first_fault(
     file: &File,
     path: &Path,
     identity: UndoIdentity,
@@ -215,6 +238,8 @@ pub(super) fn restore(paths: &UndoPaths, identity: UndoIdentity, replica: &Path)
     let path = &paths.file;
     let file = File::open(path).map_err(io_error("read", path))?;
     check_header(&file, path, identity)?;
+    // A damaged file must not leave the replica half restored.
+    for_each_block(&file, path, identity, |_, _| Ok(()))?;
     let target = OpenOptions::new().write(true).open(replica).map_err(io_error("write", replica))?;
     let zeroes = vec![0; usize::try_from(UNDO_BLOCK_BYTES).expect("small")];
     let mut kept = None;

@@ -54,6 +54,8 @@ pub enum UndoError {
     NotAppended { path: PathBuf, source: io::Error },
     #[error("{} is no undo file of this disk and state; move it away", path.display())]
     Other { path: PathBuf },
+    #[error("{} is damaged. It can have the only copy of overwritten data; if you do not need that, move it away", path.display())]
+    Damaged { path: PathBuf },
     #[error("{} has format version {version}, which is newer than this program; upgrade this host", path.display())]
     NewerVersion { path: PathBuf, version: u32 },
     #[error("neither {} nor {} exists: no older state of this replica was kept; copy it from its partner", reflink.display(), file.display())]

@@ -11,7 +11,10 @@
 //! | 32..40 | size of the disk in bytes |
 //! | 40..48 | `current` of the kept state |
 //! | 48..52 | CRC-32C of all before |
-//! | 52..4096 | zero |
+//! | 52..512 | zero |
+//! | 512..520 | length of the file at a flush; zero in files of earlier programs |
+//! | 520..524 | CRC-32C of that length |
+//! | 524..4096 | zero |
 //!
 //! Then records. That of a copied block has a header and, unless the block was all zero, the old data. That of a cloned piece has only a
 //! header: its data is in a second file, at the same offset, where it shares its blocks with the replica.
@@ -26,7 +29,8 @@
 //! | 24..28 | CRC-32C of bytes 0..24 and the disk's identity |
 //! | 28..32 | zero |
 //!
-//! A record that fails its checks ends the file: it was not durable, so that its block was not overwritten.
+//! A record that fails its checks ends the file: it was not durable, so that its block was not overwritten. If it lies within the flushed length,
+//! the file is damaged instead. That length is written after each flush, so it can be too small, but never too large.
 
 use ev_core::ids::{DiskId, Generation};
 use uuid::Uuid;
@@ -43,6 +47,9 @@ pub const UNDO_BLOCK_BYTES: u32 = 64 << 10;
 pub const UNDO_PIECE_BYTES: u32 = 1 << 20;
 /// Where the first record begins.
 pub(super) const RECORDS_OFFSET: usize = PAGE_BYTES;
+/// Where the header has the flushed length: in a sector of its own.
+pub(super) const FLUSHED_OFFSET: u64 = 512;
+pub(super) const FLUSHED_BYTES: usize = 12;
 /// Bytes of a record's header.
 pub(super) const RECORD_BYTES: usize = size_of::<BlockRecord>();
 
@@ -143,6 +150,17 @@ pub(super) fn decode_header(page: &[u8; PAGE_BYTES]) -> Result<(UndoIdentity, bo
         current: Generation(record.current.get()),
     };
     Ok((identity, record.version.get() >= PIECES_VERSION))
+}
+
+pub(super) fn encode_flushed(length: u64) -> Vec<u8> {
+    let length = length.to_le_bytes();
+    [&length[..], &crc32c::crc32c(&length).to_le_bytes()].concat()
+}
+
+/// Zero if it was not written, or was torn.
+pub(super) fn decode_flushed(bytes: &[u8; FLUSHED_BYTES]) -> u64 {
+    let length = u64::from_le_bytes(*bytes.first_chunk().expect("it is longer"));
+    if encode_flushed(length) == bytes { length } else { 0 }
 }
 
 fn checksum(record: &BlockRecord, disk: DiskId) -> u32 {

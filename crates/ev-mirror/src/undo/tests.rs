@@ -96,8 +96,12 @@ fn an_interrupted_copy_goes_on_with_the_first_state() {
 fn a_torn_tail_is_cut_off_and_what_precedes_it_counts() {
     let fixture = Fixture::new();
     let replica = fixture.replica();
+    drop(fixture.begin());
+    let header = std::fs::read(&fixture.paths.file).unwrap();
     fixture.begin().save(&replica, &[extent(0, 1), extent(65_536, 1)]).unwrap();
-    let whole = std::fs::read(&fixture.paths.file).unwrap();
+    // The power failed before the flush, so the header does not tell of it.
+    let mut whole = std::fs::read(&fixture.paths.file).unwrap();
+    whole[..header.len()].copy_from_slice(&header);
     let second = 4096 + 32 + 65_536;
     for end in [4096, 4100, 4128, 5000, second, second + 31, second + 100, whole.len() - 1] {
         std::fs::write(&fixture.paths.file, &whole[..end]).unwrap();
@@ -107,6 +111,22 @@ fn a_torn_tail_is_cut_off_and_what_precedes_it_counts() {
         let expected = if end >= second { second } else { 4096 };
         assert_eq!(std::fs::read(&fixture.paths.file).unwrap().len(), expected);
     }
+}
+
+#[test]
+fn a_damaged_record_that_was_flushed_is_an_error_and_the_later_ones_stay() {
+    let fixture = Fixture::new();
+    let replica = fixture.replica();
+    fixture.begin().save(&replica, &[extent(0, 3 * 65_536)]).unwrap();
+    replica.write_all_at(&vec![0xee; 3 * 65_536], 0).unwrap();
+    let overwritten = std::fs::read(&fixture.replica).unwrap();
+    let mut damaged = std::fs::read(&fixture.paths.file).unwrap();
+    damaged[100_000] ^= 1;
+    std::fs::write(&fixture.paths.file, &damaged).unwrap();
+    assert!(matches!(UndoFile::open_or_create(&fixture.paths.file, identity()), Err(UndoError::Damaged { .. })));
+    assert!(matches!(restore(&fixture.replica, &fixture.paths, identity()), Err(UndoError::Damaged { .. })));
+    assert!(std::fs::read(&fixture.paths.file).unwrap() == damaged);
+    assert!(std::fs::read(&fixture.replica).unwrap() == overwritten);
 }
 
 #[test]
@@ -127,7 +147,7 @@ fn foreign_newer_and_garbage_files_are_refused_and_nothing_is_restored() {
     }
     for garbage in [Vec::new(), vec![1; 100], vec![1; 9000]] {
         std::fs::write(&fixture.paths.file, &garbage).unwrap();
-        assert!(matches!(restore(&fixture.replica, &fixture.paths, identity()), Err(UndoError::Other { .. })));
+        assert!(matches!(restore(&fixture.replica, &fixture.paths, identity()), Err(UndoError::Damaged { .. })));
     }
     let mut newer = whole;
     newer[8] = 3;

@@ -22,9 +22,16 @@ pub fn put_metadata_aside(folder: &Path, new: &AmConfig) -> io::Result<()> {
     let replaced = replaced(&old.vm.config, &new.vm.config, new.host);
     for place in &replaced {
         tracing::info!(vm = %new.vm.name, disk = place, "the file or device of this disk was replaced: the whole disk is copied to it");
-        durable::put_aside(&files::metadata(folder, *place))?;
+        forget_device(folder, *place)?;
     }
-    if replaced.is_empty() { Ok(()) } else { durable::sync_folder(folder) }
+    Ok(())
+}
+
+/// The undo file has old data of the earlier drive, which must never be written to the new one.
+fn forget_device(folder: &Path, place: usize) -> io::Result<()> {
+    durable::put_aside(&files::replica(folder, place).with_added_extension("undo"))?;
+    durable::put_aside(&files::metadata(folder, place))?;
+    durable::sync_folder(folder)
 }
 
 /// The places of the disks for which a person has named another file or device on this host.
@@ -77,5 +84,18 @@ mod tests {
         assert_eq!(replaced(&old, &new, MemberId(1)), [1]);
         assert!(replaced(&old, &new, MemberId(2)).is_empty());
         assert!(replaced(&old, &old, MemberId(1)).is_empty());
+    }
+
+    #[test]
+    fn the_old_data_of_a_replaced_drive_is_put_aside_with_its_metadata() {
+        let folder = tempfile::tempdir().unwrap();
+        for name in ["disk-1.meta", "disk-1.raw.undo"] {
+            std::fs::write(folder.path().join(name), name).unwrap();
+        }
+        forget_device(folder.path(), 1).unwrap();
+        let mut names: Vec<_> =
+            std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        assert_eq!(names, ["disk-1.meta.damaged-1", "disk-1.raw.undo.damaged-1"]);
     }
 }

@@ -188,3 +188,18 @@ fn a_persons_old_data_is_kept_when_the_metadata_is_lost_and_the_copy_begins_agai
     drop(Store::open(&spec).unwrap());
     gets_old_data_back(&spec);
 }
+
+#[test]
+fn a_persons_old_data_is_kept_when_the_metadata_is_lost_and_the_header_of_the_undo_file_is_damaged() {
+    let (_folder, spec) = overwritten();
+    let file = spec.undo_paths().file;
+    let whole = std::fs::read(&file).unwrap();
+    File::options().write(true).open(&file).unwrap().write_all_at(b"rubbish", 16).unwrap();
+    std::fs::remove_file(&spec.metadata).unwrap();
+    let refused = Disk::create(&spec, Initial::Target).unwrap_err().to_string();
+    assert!(refused.contains("is damaged"), "{refused}");
+    assert_eq!(std::fs::read(&file).unwrap().len(), whole.len());
+    std::fs::write(&file, whole).unwrap();
+    Disk::create(&spec, Initial::Target).unwrap();
+    gets_old_data_back(&spec);
+}
