@@ -136,6 +136,9 @@ fn a_disk_with_data_becomes_a_protected_vm_and_the_wrong_direction_is_refused() 
     let copy = state.join("vms").join(vm.uuid.to_string()).join("disk-1.raw");
     assert!(fs::read(&copy).expect("it is there") == more_data, "the other host has a copy");
     pool.ok("h1", &["disk-remove", "db", "1", "--yes"]);
+    let vm: VmView = pool.json("h1", &["vm-show", "db"]);
+    assert!(vm.removed_disks.len() == 1 && copy.exists(), "the copy is kept: {:?}", vm.removed_disks);
+    pool.ok("h1", &["disk-purge", "db", "1", "--yes"]);
     eventually("the copy to be deleted", LIMIT, || if copy.exists() { Err("it is there".to_owned()) } else { Ok(()) });
     assert!(fs::read(&more).expect("it is there") == more_data, "the person keeps the disk");
 

@@ -328,13 +328,16 @@ fn take_out(vm: &mut Vm, device: Device, unix_ms: u64) {
         Device::Disk(id) => {
             let Some(index) = vm.config.disks.iter().position(|disk| disk.id == id) else { return };
             let disk = vm.config.disks.remove(index);
-            let good = vm.authority.good.get(&id).cloned().unwrap_or_default();
+            // A person gets a file or device back at once and can change it. So it no longer counts as a replica.
+            let is_given = |host: &HostId| disk.given().any(|(given, _)| given == *host);
+            let mut good = vm.authority.good.get(&id).cloned().unwrap_or_default();
+            good.retain(|host| !is_given(host));
             let purged = vm.removed_disks.iter().position(|removed| removed.is_purged);
             if let Some(oldest) = purged.filter(|_| vm.removed_disks.len() >= REMOVED_DISKS_MAX) {
                 vm.removed_disks.remove(oldest);
             }
-            // If the disk's data is in a file or device that a person gave, the hosts need not keep another copy.
-            let is_purged = disk.newest_given(&good).is_some();
+            // Any other replica is kept, because the person's drive or its host can be lost.
+            let is_purged = vm.hosts.iter().all(is_given);
             vm.removed_disks.push(RemovedDisk { disk, unix_ms, good, is_purged });
             vm.authority = authority::with_other_devices(vm, |replicas| {
                 replicas.remove(&id);

@@ -73,6 +73,7 @@ impl PoolState {
             new.hosts = BTreeSet::from([home]);
         }
         new.authority = authority::placed(vm, &new)?;
+        new.place_removed_disks();
         self.place_snapshots(unix_ms, id, &new.hosts);
         self.vms.insert(id, new);
         Ok(Outcome::Done)

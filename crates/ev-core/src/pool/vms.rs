@@ -262,6 +262,7 @@ impl PoolState {
         // A move ends with it: the VM may have left the hosts between which it moved.
         let mut new = Vm { level, hosts, moving: None, moved_from: None, ..vm.clone() };
         new.authority = authority::placed(vm, &new)?;
+        new.place_removed_disks();
         self.place_snapshots(unix_ms, id, &new.hosts);
         self.vms.insert(id, new);
         Ok(Outcome::Done)

@@ -155,7 +155,7 @@ pub struct RemovedDisk {
     pub disk: DiskConfig,
     /// When, in milliseconds since 1970.
     pub unix_ms: u64,
-    /// The hosts whose replica had every acknowledged write.
+    /// The hosts whose replica had every acknowledged write, but for those where it was a person's file or device.
     pub good: BTreeSet<HostId>,
     /// The hosts delete its files.
     #[serde(default)]
@@ -292,6 +292,13 @@ impl Vm {
     pub fn keeps_removed_disk_on(&self, host: HostId) -> bool {
         let is_only_there = |good: &BTreeSet<HostId>| good.contains(&host) && good.is_disjoint(&self.hosts);
         self.removed_disks.iter().any(|removed| !removed.is_purged && is_only_there(&removed.good))
+    }
+
+    /// Call this when the VM has other hosts. A host that it has left deletes its replica of a removed disk, unless no host of the VM has one.
+    pub(crate) fn place_removed_disks(&mut self) {
+        for removed in self.removed_disks.iter_mut().filter(|removed| !removed.good.is_disjoint(&self.hosts)) {
+            removed.good.retain(|host| self.hosts.contains(host));
+        }
     }
 
     /// The removed disks that it can get back.

@@ -151,14 +151,15 @@ async fn remove(call: &Call, id: VmId, device: Device, number: usize) -> Result<
         return Err(ApiError { message, ..error });
     }
     change(call, id, HardwareChange::Remove { device, released }).await?;
+    let kept_h = state.settings.deleted_kept_s.div_ceil(3600);
     Ok(match (device, with_person) {
-        (Device::Disk(_), Some(place)) => {
-            format!("disk {number} was removed from {}. Its data is on {place}", vm.name)
-        }
+        (Device::Disk(_), Some(place)) => format!(
+            "disk {number} was removed from {}. Its data is on {place}. Copies that Evenkeel has made in its own folders are kept for {kept_h} h",
+            vm.name
+        ),
         (Device::Disk(_), None) => format!(
-            "disk {number} was removed from {0}. Its files are kept for {1} h: to restore it, ev disk-restore {0} {number}",
-            vm.name,
-            state.settings.deleted_kept_s.div_ceil(3600)
+            "disk {number} was removed from {0}. Its files are kept for {kept_h} h: to restore it, ev disk-restore {0} {number}",
+            vm.name
         ),
         (Device::Nic(_), _) => format!("network adapter {number} was removed from {}", vm.name),
     })

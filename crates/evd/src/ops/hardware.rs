@@ -12,7 +12,9 @@ use ev_core::candidacy::{Obstacle, memory_left_mib};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::DiskId;
 use ev_core::pool::{Command, DeviceWork, HardwareChange, JobKind, PoolState, Refusal, When};
-use ev_core::vm::{Bus, DISKS_MAX, Device, DiskConfig, GuestSystem, NICS_MAX, NicConfig, SECTOR_BYTES, Size, Vm};
+use ev_core::vm::{
+    Bus, DISKS_MAX, Device, DiskConfig, GuestSystem, NICS_MAX, NicConfig, RemovedDisk, SECTOR_BYTES, Size, Vm,
+};
 use uuid::Uuid;
 
 use super::ask_am::check_manager;
@@ -112,7 +114,7 @@ pub async fn restore_disk(call: &Call, vm: &str, which: DeviceChoice) -> Result<
     // One that is to be removed at the next start stays.
     let disk = match vm.config.disks.iter().find(|disk| disk.place == number) {
         Some(disk) => disk,
-        None => removed(vm, number)?,
+        None => restorable(&state, vm, removed(vm, number)?)?,
     };
     let notes = check_hosts(&call.member, &state, vm)?;
     let is_used = vm.config.presence_of(Device::Disk(disk.id)).is_some();
@@ -123,15 +125,28 @@ pub async fn restore_disk(call: &Call, vm: &str, which: DeviceChoice) -> Result<
 pub async fn purge_disk(call: &Call, vm: &str, which: DeviceChoice) -> Result<Done, ApiError> {
     let state = call.state();
     let vm = resolve::vm(&state, vm)?;
-    let change = HardwareChange::PurgeDisk { disk: removed(vm, which.number)?.id };
+    let change = HardwareChange::PurgeDisk { disk: removed(vm, which.number)?.disk.id };
     call.propose(Command::VmHardware { id: vm.id, change }).await?;
     Ok(Done::default())
 }
 
-fn removed(vm: &Vm, number: usize) -> Result<&DiskConfig, ApiError> {
+fn removed(vm: &Vm, number: usize) -> Result<&RemovedDisk, ApiError> {
     let kept = vm.removed_disks.iter().find(|removed| !removed.is_purged && removed.disk.place == number);
-    let kept = kept.ok_or_else(|| missing(vm, "removed disk", number, "ev vm-show names those that are kept"))?;
-    Ok(&kept.disk)
+    kept.ok_or_else(|| missing(vm, "removed disk", number, "ev vm-show names those that are kept"))
+}
+
+/// The host on which the VM runs, or ran last, must have kept the disk.
+fn restorable<'a>(state: &PoolState, vm: &Vm, removed: &'a RemovedDisk) -> Result<&'a DiskConfig, ApiError> {
+    if vm.authority.active.is_none_or(|active| removed.good.contains(&active)) {
+        return Ok(&removed.disk);
+    }
+    let (name, number) = (&vm.name, removed.disk.place);
+    let Some(keeper) = removed.good.first().map(|host| state.member_name(*host)) else {
+        let message = format!("no host has kept the newest data of disk {number} of {name}");
+        return refuse(ErrorCode::Refused, message, "add your own file or device again: ev disk-add --existing-disk");
+    };
+    let hint = format!("first let {name} run there: ev vm-move {name} --to {keeper}");
+    refuse(ErrorCode::Refused, format!("only {keeper} has kept disk {number} of {name}"), hint)
 }
 
 fn missing(vm: &Vm, what: &str, number: usize, hint: &str) -> ApiError {

@@ -9,7 +9,7 @@ use super::super::*;
 use crate::authority::AuthorityChange;
 use crate::ids::{HostId, StorageId};
 use crate::replica_place::{GivenReplica, ReplicaPlace, StorageFolder};
-use crate::vm::{Device, DiskConfig, Level};
+use crate::vm::{Device, DiskConfig, Level, Vm};
 
 fn folder(id: u128, path: &str) -> StorageFolder {
     StorageFolder { id: StorageId(Uuid::from_u128(id)), path: path.to_owned() }
@@ -149,8 +149,27 @@ fn a_disk_with_data_can_be_added_and_is_free_again_when_it_was_removed() {
     state.must(add(disk(first, 1)));
     assert!(matches!(state.must_refuse(add(disk(second, 2))), Refusal::ReplicaTaken { .. }));
     state.must(change(HardwareChange::Remove { device: Device::Disk(first), released: None }));
-    assert!(state.vm(1).removed_disks[0].is_purged, "the person has all of its data");
-    state.must(add(disk(second, 1)));
+    state.must(add(disk(second, 2)));
+}
+
+#[test]
+fn a_removed_disk_of_a_person_can_be_restored_from_the_other_host_s_replica() {
+    let change = |change| Command::VmHardware { id: vm_id(1), change };
+    let id = disk_id(1, 8);
+    let removed = |places: &[HostId]| {
+        let mut state = upgraded(protected());
+        let place = |host: &HostId| (*host, given("/dev/sda", &format!("wwn-{host}"), (*host == H2).then_some("hash")));
+        let disk = DiskConfig { storages: places.iter().map(place).collect(), ..DiskConfig::new(1, id, 512) };
+        state.must(change(HardwareChange::AddDisk { disk, good: [H1, H2].into() }));
+        state.must(change(HardwareChange::Remove { device: Device::Disk(id), released: None }));
+        state
+    };
+    assert!(removed(&[H1, H2]).vm(1).removed_disks[0].is_purged, "the person has both replicas");
+    let mut state = removed(&[H1]);
+    assert!(!state.vm(1).removed_disks[0].is_purged, "the person's drive can be lost");
+    state.start(1, H2, true);
+    state.must(change(HardwareChange::RestoreDisk { disk: id }));
+    assert_eq!(state.vm(1).authority.good[&id], [H2].into(), "the person can have changed the drive");
 }
 
 #[test]
@@ -207,4 +226,18 @@ fn a_pool_with_an_older_member_takes_no_disks_on_storages() {
     assert!(matches!(state.must_refuse(add("fast", H1, &folder(1, "/srv/fast"))), Refusal::NeedsUpgrade { .. }));
     let existing = create_in(2, [(H1, given("/dev/vg0/a", "", None))]);
     assert!(matches!(state.must_refuse(existing), Refusal::NeedsUpgrade { .. }));
+}
+
+#[test]
+fn the_last_replica_of_a_removed_disk_is_kept_after_the_other_host_has_left_and_returned() {
+    let mut state = upgraded(protected());
+    let (id, disk) = (vm_id(1), disk_id(1, 9));
+    let change = |change| Command::VmHardware { id, change };
+    state.must(change(HardwareChange::AddDisk { disk: DiskConfig::new(1, disk, 512), good: [H1, H2].into() }));
+    state.must(change(HardwareChange::Remove { device: Device::Disk(disk), released: None }));
+    state.must(Command::VmPlace { id, level: Level::Unprotected, hosts: [H1].into() });
+    state.must(Command::VmPlace { id, level: Level::Component, hosts: [H1, H2].into() });
+    // The second host has deleted its files meanwhile, and gets a copy only of the disks that the VM has.
+    let on_second = Vm { hosts: [H2].into(), ..state.vm(1).clone() };
+    assert!(on_second.keeps_removed_disk_on(H1));
 }
