@@ -7,12 +7,13 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::authority::Power;
 use crate::availability::master::FolderView;
 use crate::ids::{HostId, StorageId};
 use crate::pool::{CpuFacts, Member, MemoryTracking, PoolState};
 use crate::vm::{Level, NicModel, Vm};
-use serde::{Deserialize, Serialize};
 
 /// What is asked: may this VM be protected at this level with this other host?
 #[derive(Debug, Clone, Copy)]
@@ -419,4 +420,22 @@ pub fn processor_differences(joining: &CpuFacts, pool: &PoolState) -> Vec<String
         }
     }
     differences
+}
+
+/// The host that keeps a VM when its protection is removed: `home`, or the other host if only that one is there. `None`: the other host would
+/// delete the only disks that can be reached.
+#[must_use]
+pub fn without_protection(
+    state: &PoolState,
+    vm: &Vm,
+    home: HostId,
+    is_there: impl Fn(HostId) -> bool,
+) -> Option<HostId> {
+    let other = vm.hosts.iter().copied().find(|host| *host != home && state.members.contains_key(host));
+    let Some(other) = other else { return Some(home) };
+    let can_keep = |host: HostId| is_there(host) && vm.authority.holds_all_good(host);
+    if vm.authority.power == Power::Off && can_keep(other) && !can_keep(home) {
+        return Some(other);
+    }
+    is_there(home).then_some(home)
 }

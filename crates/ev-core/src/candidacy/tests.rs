@@ -229,3 +229,19 @@ fn disks_need_room_in_the_folder_that_they_are_to_lie_in() {
     let away = ask(Some("not mounted"), size_bytes);
     assert!(matches!(&away[..], [Obstacle::StorageAway { .. }]), "{away:?}");
 }
+
+#[test]
+fn a_vm_loses_its_protection_only_on_a_host_that_is_there() {
+    let mut state = protected();
+    let kept =
+        |state: &PoolState, there: &[HostId]| without_protection(state, state.vm(1), H1, |host| there.contains(&host));
+    assert_eq!(kept(&state, &[H1, H2]), Some(H1));
+    assert_eq!(kept(&state, &[H1]), Some(H1));
+    assert_eq!(kept(&state, &[H2]), Some(H2), "the VM is off, and its last host can be lost for good");
+    assert_eq!(kept(&state, &[]), None);
+    let mut behind = state.clone();
+    behind.vms.get_mut(&vm_id(1)).unwrap().authority.good.values_mut().for_each(|good| *good = [H1].into());
+    assert_eq!(kept(&behind, &[H2]), None, "the older state on the second host can be the last one");
+    state.start(1, H1, true);
+    assert_eq!(kept(&state, &[H2]), None, "the second host is about to take over");
+}

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use ev_api::vm::{CandidacyView, Done, Protect};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::candidacy::{LinkVerdict, Obstacle, Question, costly_adapters, limitations, link_verdict, obstacles};
+use ev_core::candidacy::{
+    LinkVerdict, Obstacle, Question, costly_adapters, limitations, link_verdict, obstacles, without_protection,
+};
 use ev_core::ids::HostId;
 use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState};
 use ev_core::vm::{Level, Vm};
@@ -195,6 +197,23 @@ fn second_host(state: &PoolState, vm: &Vm, stays: HostId) -> Option<HostId> {
     vm.hosts.iter().copied().chain(named).find(|host| *host != stays && state.members.contains_key(host))
 }
 
+/// The host that an unprotected VM keeps. The other host deletes its disks, so this one must be up and have its storage.
+fn only_host(member: &Member, state: &PoolState, vm: &Vm, stays: HostId) -> Result<HostId, ApiError> {
+    let is_there = |host: HostId| {
+        member.is_online(host) && member.live.status_of(host).is_none_or(|status| status.kept.storage_away.is_none())
+    };
+    without_protection(state, vm, stays, is_there).ok_or_else(|| {
+        let (name, host) = (&vm.name, state.member_name(stays));
+        let message = format!(
+            "{name} stays protected, because {host} is down or lacks its storage. The other host would delete the only disks that can be reached"
+        );
+        let hint = format!(
+            "start {host}, or wait until {name} runs on the other host. If {host} is lost for good and alone has the newest data: ev vm-revert {name}"
+        );
+        ApiError::new(ErrorCode::Refused, message).hint(hint)
+    })
+}
+
 fn hosts_for(
     member: &Member,
     state: &PoolState,
@@ -206,7 +225,7 @@ fn hosts_for(
         return Err(ApiError::new(ErrorCode::Internal, format!("{} has no host", vm.name)));
     };
     if level == Level::Unprotected {
-        return Ok(BTreeSet::from([stays]));
+        return only_host(member, state, vm, stays).map(|host| BTreeSet::from([host]));
     }
     let other = match wished {
         Some(name) => {
