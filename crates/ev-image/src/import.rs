@@ -11,7 +11,7 @@ use crate::confined::{self, FileAccess};
 use crate::header::{self, Looks};
 use crate::room::Room;
 use crate::tool::{self, Job, Lent};
-use crate::{DISK_BYTES_MAX, Format, ImageError, ImageTool, Refusal, Source};
+use crate::{DISK_BYTES_MAX, Format, ImageError, ImageTool, Refusal, Source, qcow2};
 
 /// The exit code of `qemu-img check` for an image that only has unused clusters. They waste space, but the data is
 /// correct.
@@ -85,7 +85,7 @@ impl ImageTool {
         let arguments = vec!["check".into(), "--output=json".into(), image.name(info.format)];
         let run = Job { tool: self, arguments, files: &[image] }.work(info.virtual_bytes).await?;
         if run.status.success() || run.status.code() == Some(CHECK_LEAKS_ONLY) {
-            return Ok(());
+            return if info.format == Format::Qcow2 { check_qcow2_end(source).await } else { Ok(()) };
         }
         let answer: Value = serde_json::from_str(&run.output).unwrap_or_default();
         let errors = tool::number(&answer, "corruptions").unwrap_or_default()
@@ -121,6 +121,13 @@ impl ImageTool {
         let bytes = tool::number(&answer, "virtual-size").filter(|_| run.status.success());
         bytes.ok_or_else(|| run.failed(source))
     }
+}
+
+async fn check_qcow2_end(source: &Source) -> Result<(), ImageError> {
+    let image = source.open()?;
+    let looked = tokio::task::spawn_blocking(move || qcow2::is_cut_off(&image)).await;
+    let is_cut_off = looked.map_err(std::io::Error::other).flatten().map_err(|error| source.unreadable(error))?;
+    if is_cut_off { Err(source.refuse(Refusal::Truncated)) } else { Ok(()) }
 }
 
 /// The format of an image, if this host can import it.

@@ -25,6 +25,7 @@ mod import;
 mod manifest;
 pub mod ovf;
 mod pack;
+mod qcow2;
 pub mod room;
 mod source;
 mod tool;

@@ -192,6 +192,25 @@ async fn an_image_is_copied_byte_by_byte_if_the_user_names_the_format_raw() {
 }
 
 #[tokio::test]
+async fn a_qcow2_image_that_lacks_less_than_a_cluster_is_refused() {
+    let images = Images::new();
+    // Such numbers can be compressed, but not to less than a few sectors for each cluster.
+    let numbers: String = (0..200_000_u64).map(|number| format!("{:08}", number * number % 99_999_989)).collect();
+    fs::write(images.path("numbers.raw"), &numbers).unwrap();
+    for options in ["", "-c "] {
+        images.qemu_img(&format!("convert {options}-O qcow2 numbers.raw numbers.qcow2"));
+        let path = images.path("numbers.qcow2");
+        let info = inspect(&path, None).await.unwrap();
+        import(&path, &info, &images.empty("copy.raw", info.virtual_bytes)).await.unwrap();
+        let whole = fs::read(&path).unwrap();
+        let end_of_data = whole.iter().rposition(|byte| *byte != 0).unwrap();
+        fs::write(&path, &whole[..end_of_data - 4096]).unwrap();
+        let copied = import(&path, &info, &images.empty("copy.raw", info.virtual_bytes)).await;
+        assert_eq!(refusal(copied), Refusal::Truncated, "{options}");
+    }
+}
+
+#[tokio::test]
 async fn corrupt_and_truncated_images_are_refused_before_anything_is_copied() {
     let images = Images::new();
     let (raw, _) = images.raw();
