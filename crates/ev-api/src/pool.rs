@@ -328,9 +328,6 @@ pub struct QuorumAdd {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuorumMove {
     pub address: SocketAddr,
-    /// Move it although protected VMs pause until it answers again.
-    #[serde(default)]
-    pub force: bool,
 }
 
 /// An address of a host, with the network that it is on.

@@ -39,7 +39,7 @@ pub struct Turnout {
 }
 
 impl Turnout {
-    fn of(voters: &BTreeSet<MemberId>, answers: impl Fn(&MemberId) -> bool) -> Self {
+    pub(crate) fn of(voters: &BTreeSet<MemberId>, answers: impl Fn(&MemberId) -> bool) -> Self {
         Self { answering: voters.iter().filter(|id| answers(id)).count(), voters: voters.len() }
     }
 

@@ -72,6 +72,12 @@ fn a_quorum_server_moves_to_another_port_while_a_vm_runs() {
     assert_eq!(protected.boot_id(), boot_id, "the guest ran on");
 
     protected.kill_active(&load, "h1");
+    let refused = pool.ev("h2", &["quorum-set", "q1", &address.replace(":7512", ":7513")]).expect_err("h1 is away");
+    let advice = format!("{refused:?}");
+    assert!(
+        advice.contains("first start h1") && !advice.contains("systemctl"),
+        "a restart would stop the pool: {advice}"
+    );
     protected.assert_nothing_lost(load);
     protected.one_guest_process();
 }

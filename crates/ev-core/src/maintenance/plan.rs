@@ -11,6 +11,7 @@ use crate::move_cost::{MoveCost, disk_bytes};
 use crate::moves::{HostFacts, Room, Situation, Transfer, first_accepted, targets, transfer};
 use crate::pool::{Exit, Stage, needs_host};
 use crate::vm::{Level, Vm};
+use crate::votes::Turnout;
 
 /// What a person has asked for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -117,15 +118,16 @@ fn lost_majority(now: Now<'_>, host: HostId) -> Option<String> {
     let serves = |other: HostId| now.online.contains(&other) && now.state.stage_of(other) != Some(Stage::Out);
     let has_others = now.state.hosts().any(|other| other.id != host && serves(other.id));
     let may_pause = |vm: &Vm| vm.level != Level::Unprotected && vm.authority.power != Power::Off;
-    let left = now.voters.iter().filter(|voter| **voter != host && now.online.contains(*voter)).count();
+    let left = Turnout::of(now.voters, |voter| *voter != host && now.online.contains(voter));
     // The other host of a pair gets the vote (`crate::votes`).
-    let is_lost = !now.state.is_pair() && left * 2 <= now.voters.len();
+    let is_lost = !now.state.is_pair() && !left.is_majority();
     (is_lost && has_others && now.state.vms.values().any(may_pause)).then(|| {
         format!(
-            "without {}, only {left} of {} voting members would answer, and protected VMs on other hosts would pause: \
+            "without {}, only {} of {} voting members would answer, and protected VMs on other hosts would pause: \
              start the silent members, or remove those that are lost for good (ev pool-show, ev host-remove, ev quorum-remove)",
             now.state.member_name(host),
-            now.voters.len()
+            left.answering,
+            left.voters
         )
     })
 }

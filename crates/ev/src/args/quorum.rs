@@ -34,9 +34,6 @@ and run the command again."
         name: String,
         #[arg(value_name = "ADDRESS[:PORT]", value_parser = quorum_address)]
         address: SocketAddr,
-        /// Move it although protected VMs pause until it answers again
-        #[arg(long)]
-        force: bool,
     },
     /// Remove a quorum server from the pool. VMs keep running
     #[command(name = "quorum-remove")]

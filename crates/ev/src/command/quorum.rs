@@ -14,8 +14,8 @@ pub async fn run(client: &Client, command: QuorumCommand) -> Result<(), Failure>
         QuorumCommand::Add { name, invitation } => {
             client.ask(AddQuorumServer { server: QuorumAdd { name, invitation } }).await?
         }
-        QuorumCommand::Set { name, address, force } => {
-            client.ask(MoveQuorumServer { server: name, to: QuorumMove { address, force } }).await?
+        QuorumCommand::Set { name, address } => {
+            client.ask(MoveQuorumServer { server: name, to: QuorumMove { address } }).await?
         }
         QuorumCommand::Remove { name } => client.ask(RemoveQuorumServer { server: name }).await?,
     };

@@ -106,8 +106,8 @@ impl Votes {
     }
 
     /// Refuses a change if too few voting members would answer without the quorum server. `left` says how many would
-    /// answer. `if_forced` is the text at the end of the hint.
-    fn check(&self, state: &PoolState, server: &PoolMember, left: Turnout, if_forced: &str) -> Result<(), ApiError> {
+    /// answer.
+    fn check(&self, state: &PoolState, server: &PoolMember, left: Turnout) -> Result<(), ApiError> {
         if left.is_majority() {
             return Ok(());
         }
@@ -118,8 +118,7 @@ impl Votes {
             server.name, left.answering, left.voters
         );
         let hint = format!(
-            "first start {others}, or remove hosts that are lost for good (ev vm-unprotect, ev host-remove \
-             --force){if_forced}"
+            "first start {others}, or remove hosts that are lost for good (ev vm-unprotect, ev host-remove --force)"
         );
         refuse(ErrorCode::Refused, message, hint)
     }
@@ -142,15 +141,11 @@ pub async fn relocate(call: &Call, server: &str, to: QuorumMove) -> Result<Done,
     let member = &call.member;
     let state = member.state();
     let server = resolve::quorum_server(&state, server)?;
-    let QuorumMove { address, force } = to;
-    // This check comes first. The next one advises to restart the quorum server at its new address, and that could
-    // pause protected VMs.
-    if !force {
-        let votes = Votes::of(member).await;
-        let if_forced = ". To move the quorum server nevertheless, add --force";
-        votes.check(&state, server, during_move(votes.seen(), server.id), if_forced)?;
-    }
+    let QuorumMove { address } = to;
     if let Err(error) = member.peers.call(address, Some(server.id), PeerRequest::Standing, ANSWER_TIMEOUT).await {
+        // A restart at the new address is advised only if the pool can note that address without the quorum server.
+        let votes = Votes::of(member).await;
+        votes.check(&state, server, during_move(votes.seen(), server.id))?;
         return refuse(
             ErrorCode::Refused,
             format!("the quorum server {} does not answer at {address}: {error}. Nothing was changed", server.name),
@@ -175,7 +170,7 @@ pub async fn remove(call: &Call, server: &str) -> Result<Done, ApiError> {
     let state = member.state();
     let server = resolve::quorum_server(&state, server)?.clone();
     let votes = Votes::of(member).await;
-    votes.check(&state, &server, after_removal(&state, votes.seen(), server.id), "")?;
+    votes.check(&state, &server, after_removal(&state, votes.seen(), server.id))?;
     call.propose(Command::MemberRemove { id: server.id }).await?;
     let mut notes = Vec::new();
     if !group(member, |status| status.members.iter().all(|one| one.at.member != server.id)).await {
