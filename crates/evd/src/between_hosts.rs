@@ -148,6 +148,8 @@ pub enum NewCopiesFor {
     Revert(SnapshotId),
     /// A new VM gets the disks of this snapshot.
     Clone(SnapshotId),
+    /// This snapshot is exported. Its data may not shrink when it is compressed.
+    Export(SnapshotId),
 }
 
 /// The space that copies of a VM's disks need on a host, and the space that the host has.

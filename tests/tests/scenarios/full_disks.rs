@@ -86,7 +86,12 @@ fn a_snapshot_without_room_is_refused_with_what_helps_and_the_guest_continues() 
     load.wait_for_more(50, LIMIT);
 
     lab.unfill_disk("h2", DiskKind::Storage).expect("empties");
-    pool.ok("h1", &take);
+    pool.ok("h1", &["vm-snapshot", "tiny", "--name", "second", "--host", "h2", "--wait"]);
+    lab.fill_disk("h2", DiskKind::Storage, LEFT_BYTES).expect("fills");
+    let file = lab.plan().dir.join("second.ova").display().to_string();
+    let refused = pool.ev("h1", &["snapshot-export", "tiny", "second", &file]).expect_err("h2 has no room").message;
+    assert!(refused.contains("h2 has no room"), "{refused}");
+    lab.unfill_disk("h2", DiskKind::Storage).expect("empties");
     load.wait_for_more(50, LIMIT);
     assert_eq!(protected.boot_id(), boot_id, "the guest ran on");
     protected.assert_nothing_lost(load);

@@ -13,8 +13,8 @@ use ev_core::vm::{Boot, DiskFormat, FIRMWARE_DISK_PLACE, Vm};
 use ev_image::ExportedMachine;
 use ev_image::ovf::{Machine, OwnSettings};
 
-use super::{Call, conversions, jobs, resolve};
-use crate::between_hosts::{Export, ExportHere, RemoveExportHere};
+use super::{Call, conversions, jobs, resolve, snapshots};
+use crate::between_hosts::{Export, ExportHere, NewCopiesFor, RemoveExportHere};
 use crate::errors::{internal, refuse};
 use crate::exports::ExportState;
 use crate::pool::member::Member;
@@ -33,6 +33,8 @@ pub async fn begin(call: &Call, id: &str, how: SnapshotExport) -> Result<Done, A
             "wait until one has it: ev snapshot-list shows the hosts",
         );
     };
+    let on = resolve::host(&state, &format!("id={host}"))?;
+    snapshots::check_room(call, &state, vm, on, NewCopiesFor::Export(id)).await?;
     let disks = match how.disks {
         Asked::Qcow2 => DiskFormat::Qcow2,
         Asked::Vmdk => DiskFormat::Vmdk,

@@ -25,6 +25,7 @@ use ev_core::vm::Vm;
 pub use compare::{compare, take_for_comparison};
 pub use copy::carry_out as carry_out_copy;
 pub use revert::carry_out as carry_out_revert;
+pub use room::check_host as check_room;
 pub use take::carry_out as carry_out_take;
 
 use super::ask_am::check_manager;

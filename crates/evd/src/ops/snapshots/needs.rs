@@ -113,10 +113,11 @@ fn new_copies(folder: &Path, replicas: &[Replica], copies: NewCopiesFor) -> Vec<
     match copies {
         NewCopiesFor::Snapshot => saved.collect(),
         NewCopiesFor::Revert(id) => saved.chain(restored(folder, replicas, id)).collect(),
-        NewCopiesFor::Clone(id) => {
+        NewCopiesFor::Clone(id) | NewCopiesFor::Export(id) => {
+            let can_share = matches!(copies, NewCopiesFor::Clone(_));
             let disks = std::fs::read_dir(files::snapshot(folder, id)).into_iter().flatten().flatten();
-            let clone = |from| NewCopy { from, size_bytes: 0, folder: folder.to_owned(), can_share: true };
-            disks.map(|disk| clone(disk.path())).collect()
+            let copy = |from| NewCopy { from, size_bytes: 0, folder: folder.to_owned(), can_share };
+            disks.map(|disk| copy(disk.path())).collect()
         }
     }
 }
