@@ -1,8 +1,9 @@
 //! Compares the guest's devices with those of the record, after the guest may have released one unexpectedly.
 //!
 //! ```text
-//!             QEMU reports a release,        no change
-//!             or a change has failed         is under way          QEMU has answered
+//!             QEMU reports a release,
+//!             a change has failed, or        no change
+//!             this process reattaches        is under way          QEMU has answered
 //!   Compared ────────────────────────► Due ──────────────► Asked ─────────────────────► Compared
 //!                                       ▲                    │
 //!                                       └────────────────────┘

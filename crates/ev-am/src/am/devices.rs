@@ -284,14 +284,17 @@ impl Am {
     }
 
     /// Looks for a change that an earlier process has made and that the record does not show. After that, the job
-    /// repeats its order, or the change is undone.
+    /// repeats its order, or the change is undone. If QEMU does not answer in time, the comparison stays due.
     pub(super) async fn find_device_change(&mut self, since: Generation, qemu: &Guest) {
         if !self.vm().config.devices.has_bridge {
             return;
         }
         let Ok(Ok(devices)) = timeout(LIST_TIME_MAX, qemu.devices()).await else { return };
         let spec = self.present_spec();
-        let Some((wish, device, part)) = difference(self.vm(), &spec, &devices) else { return };
+        let Some((wish, device, part)) = difference(self.vm(), &spec, &devices) else {
+            self.device_list = DeviceList::Compared;
+            return;
+        };
         tracing::warn!(?wish, ?device, "the guest has other devices than the pool state says");
         self.changes = self.changes.wrapping_add(1);
         let change = DeviceChange::new(wish, (device, part), since, self.changes);

@@ -223,7 +223,8 @@ impl Am {
             self.part = Part::Idle;
             return self.step(keeper::Event::Tick).await;
         };
-        // Without an accelerator here, QEMU has not answered. So it would not list its devices either.
+        // Without an accelerator here, QEMU has not answered. Then its devices are compared as soon as it does.
+        self.device_list = DeviceList::Due;
         if accelerator.is_some() {
             self.find_device_change(since, &up).await;
         }

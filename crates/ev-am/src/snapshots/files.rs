@@ -38,13 +38,13 @@ impl Folders {
         remove(&folder(&self.replica, id))
     }
 
-    pub fn complete_ones(&self) -> Vec<SnapshotId> {
-        self.all().iter().filter_map(|path| id_of(path)).collect()
+    pub fn complete_ones(&self) -> io::Result<Vec<SnapshotId>> {
+        Ok(self.all()?.iter().filter_map(|path| id_of(path)).collect())
     }
 
     /// Removes what is not complete. To be called before the disks are opened; large files are removed later.
     pub fn clean(&self) {
-        let left: Vec<PathBuf> = self.all().into_iter().filter(|path| id_of(path).is_none()).collect();
+        let left: Vec<PathBuf> = self.all().into_iter().flatten().filter(|path| id_of(path).is_none()).collect();
         if left.is_empty() {
             return;
         }
@@ -66,9 +66,11 @@ impl Folders {
         }
     }
 
-    fn all(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.replica.with_file_name("snapshots")).into_iter().flatten().flatten();
-        entries.map(|entry| entry.path()).collect()
+    fn all(&self) -> io::Result<Vec<PathBuf>> {
+        match fs::read_dir(self.replica.with_file_name("snapshots")) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+        }
     }
 }
 
@@ -123,16 +125,16 @@ mod tests {
     #[test]
     fn a_snapshot_is_found_only_after_it_was_completed() {
         let (_folder, folders) = folders();
-        assert_eq!(folders.complete_ones(), []);
+        assert_eq!(folders.complete_ones().unwrap(), []);
         folders.complete(ID).unwrap();
-        assert_eq!(folders.complete_ones(), [ID]);
+        assert_eq!(folders.complete_ones().unwrap(), [ID]);
         assert_eq!(fs::read(folder(&folders.replica, ID).join("disk-0.raw")).unwrap(), b"disk");
         folders.clean();
-        assert_eq!(folders.complete_ones(), [ID]);
+        assert_eq!(folders.complete_ones().unwrap(), [ID]);
         for _ in 0..2 {
             folders.remove(ID).unwrap();
         }
-        assert!(folders.all().is_empty());
+        assert!(folders.all().unwrap().is_empty());
     }
 
     #[test]
@@ -141,9 +143,24 @@ mod tests {
         folders.clean();
         assert!(!filling_folder(&folders.replica, ID).exists());
         let deadline = std::time::Instant::now() + ev_pace::deadline(std::time::Duration::from_secs(10));
-        while !folders.all().is_empty() {
+        while !folders.all().unwrap().is_empty() {
             assert!(std::time::Instant::now() < deadline, "{:?}", folders.all());
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
+    }
+
+    #[test]
+    fn snapshots_are_found_when_their_folder_can_be_read_again() {
+        let (outer, folders) = folders();
+        folders.complete(ID).unwrap();
+        let (all, away) = (outer.path().join("snapshots"), outer.path().join("away"));
+        fs::rename(&all, &away).unwrap();
+        fs::write(&all, "not a folder").unwrap();
+        let mut snapshots = super::super::Snapshots::open(folders.replica);
+        assert!(!snapshots.has(ID));
+        fs::remove_file(&all).unwrap();
+        fs::rename(&away, &all).unwrap();
+        snapshots.tick();
+        assert!(snapshots.has(ID));
     }
 }

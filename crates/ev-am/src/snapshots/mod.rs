@@ -55,6 +55,8 @@ pub struct Snapshots {
     folders: Folders,
     copies: BTreeMap<SnapshotId, Known>,
     moments: Moments,
+    /// The folder of the snapshots could not be read. Until it can, the pool master takes them for missing.
+    is_unread: bool,
     /// The last snapshot that was asked for.
     pub taking: Option<Work>,
     /// The last return to a snapshot.
@@ -66,15 +68,26 @@ impl Snapshots {
     pub fn open(replica: PathBuf) -> Self {
         let folders = Folders::beside(replica);
         folders.clean();
-        let mut snapshots =
-            Self { folders, copies: BTreeMap::new(), moments: Moments::default(), taking: None, restoring: None };
+        let mut snapshots = Self {
+            folders,
+            copies: BTreeMap::new(),
+            moments: Moments::default(),
+            is_unread: false,
+            taking: None,
+            restoring: None,
+        };
         snapshots.look();
         snapshots
     }
 
     /// Finds complete snapshots, also those on storage that was away until now.
     pub fn look(&mut self) {
-        for id in self.folders.complete_ones() {
+        let found = self.folders.complete_ones();
+        if let (Err(error), false) = (&found, self.is_unread) {
+            tracing::warn!(%error, "cannot read the folder of the snapshots; will retry");
+        }
+        self.is_unread = found.is_err();
+        for id in found.into_iter().flatten() {
             self.copies.entry(id).or_insert(Known::Complete);
         }
     }
@@ -103,6 +116,9 @@ impl Snapshots {
 
     /// To be called often.
     pub fn tick(&mut self) {
+        if self.is_unread {
+            self.look();
+        }
         for (id, copy) in &mut self.copies {
             let ended = |why| Known::Ended { since: Instant::now(), why: Some(why) };
             match copy {
