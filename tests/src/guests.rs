@@ -10,9 +10,15 @@ const BUSY_MEMORY_MIB: u32 = 128;
 /// Number of processors of a guest that verifies its memory, unless a test needs another number.
 pub(crate) const VERIFYING_PROCESSORS: u16 = 2;
 
-/// The folder of this build's programs: a test lies in `target/debug/deps`.
+/// Names the folder of optimised programs. The tests that use them need not be optimised, too, which would take a second build of most crates.
+const PROGRAMS_VARIABLE: &str = "EV_TEST_PROGRAMS";
+
+/// The folder of the programs under test. By default those of this build: a test lies in `target/debug/deps`.
 #[must_use]
 pub fn programs() -> PathBuf {
+    if let Some(folder) = std::env::var_os(PROGRAMS_VARIABLE) {
+        return folder.into();
+    }
     let own = std::env::current_exe().expect("a running program has a path");
     let folder = own.parent().expect("a program lies in a folder");
     if folder.ends_with("deps") {

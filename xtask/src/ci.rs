@@ -64,6 +64,12 @@ pub fn build_release(runners: &[&'static str]) -> Result<PathBuf> {
     Ok(target().join("release"))
 }
 
+/// Builds an example, optimised, and returns its path. For a single package, Cargo would choose other features and build its dependencies again.
+pub fn build_example(name: &str) -> Result<PathBuf> {
+    show(cargo().args(["build", "--release", "--workspace", "--example", name]))?;
+    Ok(target().join("release/examples").join(name))
+}
+
 /// The library that QEMU loads. No program links it, so no other build makes it.
 fn build_ramtrack(mut cargo: Command, options: &[&str]) -> Result<()> {
     show(cargo.args(["build", "--package", "ev-ramtrack"]).args(options))
@@ -114,10 +120,11 @@ fn build_and_test(selection: Selection<'_>, lints: Lints) -> Result<()> {
             })?;
             guests::machine::ensure()?;
             packaging::build()?;
-            build_release(&["ev-lab"])?;
-            let (mut tests, optimised) = (nextest(lints)?, ["--filterset", scenarios::OPTIMISED]);
+            let programs = build_release(&["ev-lab"])?;
+            let mut tests = nextest(lints)?;
+            tests.env("EV_TEST_PROGRAMS", programs);
             step("running the tests with optimised programs", 2_600, || {
-                show(tests.args(["--release", "--workspace", "--no-fail-fast", "--test", "scenarios"]).args(optimised))
+                show(tests.args(["--workspace", "--no-fail-fast", "--filterset", scenarios::OPTIMISED]))
             })
         }
         Selection::By(arguments) => {

@@ -63,7 +63,7 @@ const SLOW_TESTS: [&str; 7] = [
 
 /// Selects, as a filter of cargo-nextest, the scenarios of [`EACH_CHANGE`] and all other tests but [`SLOW_TESTS`].
 pub fn filter() -> String {
-    let slow = SLOW_TESTS.map(|name| format!("test(={name})")).join(" | ");
+    let slow = SLOW_TESTS.map(|name| format!("test(/::{name}$/)")).join(" | ");
     let chosen = EACH_CHANGE.iter().map(|(_, name)| format!(" | test(={name})"));
     format!("(not (binary(scenarios) | {slow})){}", chosen.collect::<String>())
 }

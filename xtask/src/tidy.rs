@@ -56,6 +56,9 @@ fn check_file(path: &Path, name: &str, complaints: &mut Vec<String>) -> Result<(
         complaints.push(format!("{name}:1: the first line says what the file is for (//! …)"));
     }
     let is_test = name.contains("/tests/") || name.ends_with("tests.rs") || name.starts_with("tests/");
+    if is_left_out(path) {
+        complaints.push(format!("{name}: these tests never run: add the file to main.rs beside it"));
+    }
     let code: Vec<&str> = text.lines().take_while(|line| *line != "#[cfg(test)]").collect();
     if !is_test && code.len() > FILE_LINES_MAX {
         complaints.push(format!("{name}: {} lines without tests; at most {FILE_LINES_MAX}", code.len()));
@@ -67,6 +70,14 @@ fn check_file(path: &Path, name: &str, complaints: &mut Vec<String>) -> Result<(
         }
     }
     Ok(())
+}
+
+/// Whether this is a file of tests that the test program of its folder lacks. The compiler does not notice that.
+fn is_left_out(path: &Path) -> bool {
+    let is_test = path.components().any(|part| part.as_os_str() == "tests");
+    let module = path.file_stem().unwrap_or_default().to_string_lossy();
+    let program = fs::read_to_string(path.with_file_name("main.rs"));
+    is_test && module != "main" && program.is_ok_and(|text| !text.contains(&format!("mod {module};")))
 }
 
 /// A function ends at the closing brace in its own column, which rustfmt guarantees.

@@ -1,15 +1,15 @@
 //! A running guest gets a disk, and the files of the disk stay when it is removed until it is purged.
 
-mod support;
-
 use ev_core::ids::{DiskId, Generation};
 use ev_core::pool::{Command, HardwareChange, Outcome};
 use ev_core::vm::{Bus, Desired, Device, DiskConfig};
 use ev_wire::am::{AmAnswer, AmCall, DeviceOrder};
-use support::pool::{DISK_BYTES, ONE, Pool, VM};
-use support::{Host, patience, running, until, until_guest};
+use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
+
+use crate::support::pool::{DISK_BYTES, ONE, Pool, VM};
+use crate::support::{Host, patience, running, signal, until, until_guest};
 
 const NEW: DiskId = DiskId(Uuid::from_u128(0xd9));
 
@@ -30,8 +30,8 @@ async fn obeys(host: &Host, order: DeviceOrder) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_guest_gets_a_disk_whose_files_stay_until_it_is_purged() {
+/// A running guest whose VM has the disk [`NEW`] from its next start on, and the generation since which it has run.
+async fn guest_with_new_disk() -> (Pool, Host, Generation) {
     let pool = Pool::start(1).await;
     pool.upgrade();
     change(&pool, HardwareChange::AddBridge);
@@ -50,8 +50,14 @@ async fn a_running_guest_gets_a_disk_whose_files_stay_until_it_is_purged() {
     }
     assert!(host.file("disk-1.raw").exists());
     change(&pool, HardwareChange::AddDisk { disk, good: [ONE].into() });
-    let device = Device::Disk(NEW);
     until("the record with the disk", || pool.report(ONE).is_some_and(|report| report.disks.len() == 2)).await;
+    (pool, host, since)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_guest_gets_a_disk_whose_files_stay_until_it_is_purged() {
+    let (pool, host, since) = guest_with_new_disk().await;
+    let device = Device::Disk(NEW);
     // A job that removes a disk of the next start gives this order first. It learns that the guest lacks the disk.
     obeys(&host, DeviceOrder::Unplug { device, since }).await;
     obeys(&host, DeviceOrder::Plug { device, since }).await;
@@ -69,4 +75,21 @@ async fn a_running_guest_gets_a_disk_whose_files_stay_until_it_is_purged() {
     assert!(host.file("disk-1.raw").exists() && host.file("disk-1.meta").exists());
     change(&pool, HardwareChange::PurgeDisk { disk: NEW });
     until("the files to be deleted", || !host.file("disk-1.raw").exists() && !host.file("disk-1.meta").exists()).await;
+}
+
+/// While the guest has other devices than the record, its standby can't take over from it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_availability_manager_compares_the_devices_of_a_qemu_that_answers_late() {
+    let (pool, mut host, since) = guest_with_new_disk().await;
+    obeys(&host, DeviceOrder::Plug { device: Device::Disk(NEW), since }).await;
+    host.kill_am();
+    let qemu = host.qemu_pid().unwrap();
+    signal(qemu, Signal::STOP);
+    host.configure(&pool, &[]);
+    host.start_am();
+    until("the new AM to find the guest", || host.log().contains("taking up the guest")).await;
+    // It answers only when it no longer waits for QEMU.
+    host.status().await;
+    signal(qemu, Signal::CONT);
+    until("the difference to be found", || host.log().contains("the guest has other devices")).await;
 }

@@ -1,7 +1,5 @@
 //! The life of a guest without disks under one AM: start, loss of the AM, loss of QEMU, loss of the lease.
 
-mod support;
-
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
@@ -12,9 +10,10 @@ use ev_core::vm::{Desired, Level};
 use ev_wire::am::{AmAnswer, AmCall};
 use ev_wire::lease::{boot_time, pass_on, sign_of_life};
 use rustix::process::Signal;
-use support::pool::{Answers, ONE, Pool, TWO};
-use support::{Host, patience, running, signal, until, until_guest};
 use tokio::time::{Instant, sleep};
+
+use crate::support::pool::{Answers, ONE, Pool, TWO};
+use crate::support::{Host, patience, running, signal, until, until_guest};
 
 /// One host with a running guest at level 1, so that it needs a lease. The other host exists only on paper.
 async fn running_guest() -> (Pool, Host) {

@@ -3,8 +3,6 @@
 //! The guest is one boot sector. Told `w` it adds one to the first character of its second sector, on the disk, and says the
 //! new one; told `r` it reads it.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -14,10 +12,11 @@ use ev_core::ids::{HostId, SnapshotId};
 use ev_core::pool::{SnapshotChange, SnapshotPurpose};
 use ev_core::vm::{Desired, Level};
 use ev_wire::am::{AmAnswer, AmCall};
-use support::path::Path;
-use support::pool::{DISK, FIRMWARE_DISK, ONE, Pool, TWO, VM};
-use support::{Host, Serial, running, until, until_guest};
 use uuid::Uuid;
+
+use crate::support::path::Path;
+use crate::support::pool::{DISK, FIRMWARE_DISK, ONE, Pool, TWO, VM};
+use crate::support::{Host, Serial, running, until, until_guest};
 
 /// Two hosts, and between them two paths in each direction.
 struct Pair {

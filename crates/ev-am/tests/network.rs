@@ -1,14 +1,13 @@
 //! A guest's NIC: plugged into its bridge, announced, and plugged in again by the next AM. In a network namespace of its own.
 
-mod support;
-
 use std::future::Future;
 use std::process::Command;
 
 use ev_core::ids::MacAddress;
 use ev_core::vm::Desired;
-use support::pool::{ONE, Pool};
-use support::{Host, running, until, until_guest};
+
+use crate::support::pool::{ONE, Pool};
+use crate::support::{Host, running, until, until_guest};
 
 const MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0xaa, 0xbb, 1]);
 

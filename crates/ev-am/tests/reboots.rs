@@ -1,13 +1,12 @@
 //! Guests that restart themselves or switch themselves off, also while no AM watches them.
 
-mod support;
-
 use std::time::Duration;
 
 use ev_core::report::{EndCause, GuestState};
 use ev_core::vm::{Desired, Level};
-use support::pool::{ONE, Pool, TWO};
-use support::{Host, Serial, running, until, until_guest};
+
+use crate::support::pool::{ONE, Pool, TWO};
+use crate::support::{Host, Serial, running, until, until_guest};
 
 /// A guest at level 1 that obeys its serial port.
 async fn obedient_guest() -> (Pool, Host, Serial) {

@@ -1,7 +1,5 @@
 //! Tests output commit with a real pump and TAP: frames wait until their epoch is released.
 
-mod support;
-
 use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,9 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ev_core::checkpoint::Epoch;
 use ev_net::NicPump;
 use ev_net::pump::HELD_BYTES_MAX;
-use support::in_namespace;
-use support::place::{GUEST, PEER, Place, accept, frame, number, receive, send, until};
 use tokio::net::{UnixListener, UnixStream};
+
+use crate::support::in_namespace;
+use crate::support::place::{GUEST, PEER, Place, accept, frame, number, receive, send, until};
 
 async fn send_numbers(qemu: &mut UnixStream, numbers: std::ops::Range<u32>) {
     for number in numbers {

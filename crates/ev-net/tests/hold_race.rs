@@ -1,8 +1,6 @@
 //! Tests output commit with a guest that sends all the time, while epochs end and the standby confirms them late. Each
 //! frame must arrive once, in order, and never before its epoch was released.
 
-mod support;
-
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -10,9 +8,10 @@ use std::sync::{Arc, Mutex};
 use ev_core::checkpoint::Epoch;
 use ev_net::{NicPump, OutputHold};
 use proptest::prelude::*;
-use support::in_namespace;
-use support::place::{GUEST, Place, accept, frame, number};
 use tokio::net::UnixListener;
+
+use crate::support::in_namespace;
+use crate::support::place::{GUEST, Place, accept, frame, number};
 
 /// Most frames of one run. The longest schedule needs almost as many, and the network's buffers can hold them.
 const FRAMES_MAX: u32 = 4_000;

@@ -1,10 +1,9 @@
 //! Tests bridges, uplinks, TAP devices and the watch over interfaces, in a network namespace.
 
-mod support;
-
 use ev_core::ids::MacAddress;
 use ev_net::{LinkState, LinkWatch, Links, LinksError, Tap, TapError};
-use support::{in_namespace, ip, patience};
+
+use crate::support::{in_namespace, ip, patience};
 
 const MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 1]);
 

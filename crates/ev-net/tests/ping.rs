@@ -1,12 +1,11 @@
 //! Tests ICMP requests in a network namespace.
 
-mod support;
-
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use ev_net::Ping;
-use support::{in_namespace, ip, patience};
+
+use crate::support::{in_namespace, ip, patience};
 
 #[test]
 fn an_address_answers_each_request_and_only_its_sender_gets_the_reply() {

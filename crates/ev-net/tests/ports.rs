@@ -1,15 +1,14 @@
 //! Tests uplinks, VLANs, and tunnels between the bridges of two hosts.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::net::UdpSocket;
 use std::process::Command;
 use std::time::Duration;
 
 use ev_net::{FoundPort, Links, LinksError, TunnelEnd, arp, trial};
-use support::machine::Machine;
-use support::{in_namespace, ip, patience};
+
+use crate::support::machine::Machine;
+use crate::support::{in_namespace, ip, patience};
 
 const GUEST: &str = "192.0.2.10";
 const CLIENT: &str = "192.0.2.200";

@@ -1,17 +1,16 @@
 //! Tests the pump of a NIC. The test takes the place of QEMU at one end, and of the network at the other end.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
 
 use ev_net::{OpenGate, announce};
-use support::place::{GUEST, PEER, Place, accept, frame, number, receive, send, until};
-use support::{in_namespace, patience};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 use tokio::time::timeout;
+
+use crate::support::place::{GUEST, PEER, Place, accept, frame, number, receive, send, until};
+use crate::support::{in_namespace, patience};
 
 #[test]
 fn frames_are_carried_in_both_directions_also_after_a_lost_connection() {

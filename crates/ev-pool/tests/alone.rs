@@ -1,7 +1,5 @@
 //! A host that continues without the pool's other members, and those that come back.
 
-mod support;
-
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -9,7 +7,8 @@ use ev_core::ids::MemberId;
 use ev_core::pool::{Command, NUMBERS_LEFT_FREE, Outcome, Settings};
 use ev_pool::{Decider, VoterRole};
 use ev_wire::identity::Role;
-use support::{TestPool, patience, wait_answer, wait_note, wait_state, wait_until};
+
+use crate::support::{TestPool, patience, wait_answer, wait_note, wait_state, wait_until};
 
 const HOST: Role = Role::Host;
 const QUORUM: Role = Role::Quorum;

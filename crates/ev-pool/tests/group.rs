@@ -1,7 +1,5 @@
 //! The consensus group: election, loss and return of members, change of members, compaction.
 
-mod support;
-
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -13,8 +11,9 @@ use ev_pool::{ConfirmError, ProposeError, VoterRole};
 use ev_wire::identity::Role;
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::transport::{CallError, PeerClient};
-use support::{TestPool, detection, patience, wait_answer, wait_note, wait_state, wait_until};
 use tokio::time::Instant;
+
+use crate::support::{TestPool, detection, patience, wait_answer, wait_note, wait_state, wait_until};
 
 const HOST: Role = Role::Host;
 const QUORUM: Role = Role::Quorum;

@@ -1,7 +1,5 @@
 //! Members whose copy of the pool's state is older than what they had confirmed, or damaged, or gone.
 
-mod support;
-
 use std::path::{Path, PathBuf};
 
 use ev_core::ids::MemberId;
@@ -9,7 +7,8 @@ use ev_core::pool::Severity;
 use ev_core::pulse::{Certainty, Pulse};
 use ev_pool::PoolNode;
 use ev_wire::identity::Role;
-use support::{TestPool, detection, wait_answer, wait_note, wait_state, wait_until};
+
+use crate::support::{TestPool, detection, wait_answer, wait_note, wait_state, wait_until};
 
 const HOST: Role = Role::Host;
 const QUORUM: Role = Role::Quorum;

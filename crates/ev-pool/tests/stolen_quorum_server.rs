@@ -1,13 +1,12 @@
 //! Somebody controls the quorum server: he has its key, the whole log, and the right to vote. He can't change the pool.
 
-mod support;
-
 use ev_core::pool::PoolState;
 use ev_wire::identity::Role;
 use ev_wire::peer::{PeerRequest, PeerResponse, RaftKind};
 use ev_wire::transport::PeerClient;
 use serde_json::{Value, json};
-use support::{TestPool, patience, wait_note, wait_state, wait_until};
+
+use crate::support::{TestPool, patience, wait_note, wait_state, wait_until};
 
 const HOST: Role = Role::Host;
 const QUORUM: Role = Role::Quorum;

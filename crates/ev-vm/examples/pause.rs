@@ -3,6 +3,7 @@
 //! `pause [--qemu10] [--checkpoints N] GIB/TOUCHED_MIB/DIRTY_PAGES …`: memory size, memory that the guest has written at
 //! least once, pages that it writes in each epoch of 50 ms.
 
+#[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/support/mod.rs"]
 mod support;
 

@@ -1,13 +1,12 @@
 //! From what a guest boots that has a disk and a CD-ROM, with both kinds of firmware.
 
-mod support;
-
 use std::path::Path;
 use std::process::Command;
 
 use ev_core::vm::Firmware;
 use ev_vm::{BootSource, Guest};
-use support::{DISK_BYTES, DiskServer, Ending, Folders, assemble_for, boot_sector, qemus, tcg, until};
+
+use crate::support::{DISK_BYTES, DiskServer, Ending, Folders, assemble_for, boot_sector, qemus, tcg, until};
 
 const MACHINE: &str = "pc-q35-7.2";
 const BLOCK_BYTES: usize = 2048;

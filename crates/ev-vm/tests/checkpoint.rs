@@ -1,7 +1,5 @@
 //! Checkpoints of a real guest with two processors, and its continuation in a second QEMU.
 
-mod support;
-
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -11,12 +9,13 @@ use ev_core::vm::FIRMWARE_DISK_PLACE;
 use ev_vm::checkpoint::{AtStop, Capture, CaptureError, EpochBuffer, Processors, RestoreError, Standby, StateError};
 use ev_vm::ram::PartlyDone;
 use ev_vm::{EventKind, Guest, GuestSpec, Qemu, QmpError, RunState};
-use support::checkpoints::{attempted, is_late, kept, taken, taken_first};
-use support::tracked::{
+use tokio::time::timeout;
+
+use crate::support::checkpoints::{attempted, is_late, kept, taken, taken_first};
+use crate::support::tracked::{
     Image, apply, copy_all, machines, nothing_else, round, running_tiny, said, tiny, tracked, until_said,
 };
-use support::{DiskServer, Ending, Folders, Serial, heard, patience, tcg, until};
-use tokio::time::timeout;
+use crate::support::{DiskServer, Ending, Folders, Serial, heard, patience, tcg, until};
 
 const CHECKPOINTS: usize = 40;
 const THREADS: usize = 2;

@@ -3,19 +3,19 @@
 //! `EVENKEEL_CLOCK_SECONDS=600` measures for longer. It sleeps most of the time.
 
 #[path = "../../ev-ramtrack/src/clock.rs"]
-mod clock;
-mod support;
+mod preloaded;
 
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use clock::Clock;
 use ev_vm::checkpoint::{Capture, Checkpoint, Standby};
 use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
-use support::checkpoints::taken;
-use support::tracked::{apply, copy_all, machines, tracked};
-use support::{Ending, Folders, assemble, tcg};
+use preloaded::Clock;
+
+use crate::support::checkpoints::taken;
+use crate::support::tracked::{apply, copy_all, machines, tracked};
+use crate::support::{Ending, Folders, assemble, tcg};
 
 const MS: u64 = 1_000_000;
 
@@ -165,7 +165,7 @@ const WITH_KVM: &str = "EVENKEEL_TEST_WITH_KVM";
 
 #[test]
 fn a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers() {
-    const NAME: &str = "a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers";
+    const NAME: &str = "clock::a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers";
     if !Path::new("/dev/kvm").exists() {
         eprintln!("not tried: this machine has no /dev/kvm");
         return;
@@ -175,7 +175,10 @@ fn a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers() {
                     && exec \"$0\" --exact \"$1\" --nocapture";
         let mut command = Command::new("unshare");
         command.args(["--mount", "sh", "-c", open]).arg(std::env::current_exe().unwrap()).arg(NAME).env(WITH_KVM, "1");
-        assert!(command.status().unwrap().success(), "its output is above");
+        let output = command.output().unwrap();
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && said.contains("1 passed"), "{said}");
+        eprint!("{said}");
         return;
     }
     tokio::runtime::Runtime::new().unwrap().block_on(async {

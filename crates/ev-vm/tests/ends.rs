@@ -1,13 +1,13 @@
 //! How a guest ends itself: a reset ends its QEMU, so that a new one is started, and can be told from a shutdown.
 
-mod support;
-
 use ev_vm::checkpoint::{Capture, Standby};
 use ev_vm::{EventKind, Exit, Guest, ShutdownReason, log};
-use support::checkpoints::taken_first;
-use support::tracked::{apply, copy_all, machines, tracked};
-use support::{DiskServer, Folders, Serial, heard, patience, qemus, tcg};
 use tokio::time::timeout;
+
+use crate::support;
+use crate::support::checkpoints::taken_first;
+use crate::support::tracked::{apply, copy_all, machines, tracked};
+use crate::support::{DiskServer, Folders, Serial, heard, patience, qemus, tcg};
 
 const MACHINE: &str = "pc-q35-7.2";
 

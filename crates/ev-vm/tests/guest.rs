@@ -1,7 +1,5 @@
 //! Guests with a real QEMU, both versions where the second one is there: start, control, loss of every connection.
 
-mod support;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -13,11 +11,12 @@ use ev_vm::{
     StartState, Stopped,
 };
 use serde_json::Value;
-use support::{DiskServer, Ending, Folders, Serial, USER, heard, nic, patience, qemus, tcg, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::broadcast;
 use tokio::time::timeout;
+
+use crate::support::{DiskServer, Ending, Folders, Serial, USER, heard, nic, patience, qemus, tcg, until};
 
 const MACHINE: &str = "pc-q35-7.2";
 

@@ -1,14 +1,13 @@
 //! A guest that has taken over its QEMU has the rights of that QEMU's user, and can't reach another VM with them.
 
-mod support;
-
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 use std::process::Command;
 
 use ev_vm::{Guest, GuestPaths, QemuUser};
-use support::{DiskServer, Ending, Folders, qemus, tcg};
+
+use crate::support::{DiskServer, Ending, Folders, qemus, tcg};
 
 const ONE: u32 = 70_010;
 const TWO: u32 = 70_011;

@@ -1,8 +1,6 @@
 //! No written page is missed: an image that is kept by tracked pages alone is the same as the memory, byte by byte,
 //! whoever wrote it: the emulator, a processor under KVM, or QEMU's own devices.
 
-mod support;
-
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -10,9 +8,10 @@ use std::time::{Duration, Instant};
 use ev_vm::ram::{PAGE_BYTES, PageNumber, PartlyDone, RamTracker, Staging, TrackError, Writes, try_tracking};
 use ev_vm::{Accelerator, Guest, Qemu, QemuUser, Qmp, StartState};
 use serde_json::json;
-use support::tracked::{Image, library, machines, running_tiny, said, tiny, tracked, until_said};
-use support::{DISK_BYTES, DiskServer, Ending, Folders, USER, assemble, patience, tcg, until};
 use tokio::time::{sleep, timeout};
+
+use crate::support::tracked::{Image, library, machines, running_tiny, said, tiny, tracked, until_said};
+use crate::support::{DISK_BYTES, DiskServer, Ending, Folders, USER, assemble, patience, tcg, until};
 
 /// Looks at the whole memory, each after some passes while the guest ran on.
 const LOOKS: u32 = 25;

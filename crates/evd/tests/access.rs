@@ -1,7 +1,5 @@
 //! A token allows what its role allows, and a token for one VM or for a label shows no other VM.
 
-mod harness;
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -21,9 +19,8 @@ use ev_api::stream::{self, Line, StreamFrom};
 use ev_api::vm::{DesiredChange, DesiredState, VmCreate};
 use ev_core::access::{Caller, Grant, Object, Scope, may};
 use ev_core::ids::VmId;
-use harness::{Host, eventually, is_code, patience, refusal, small_vm, while_heard};
 
-static NO_LABELS: BTreeSet<String> = BTreeSet::new();
+use crate::harness::{Host, curl, eventually, is_code, patience, refusal, small_vm, url, while_heard};
 
 async fn client(host: &Host, role: Role, vm: Option<&str>) -> Client {
     let token = TokenCreate { role: Some(role), vm: vm.map(str::to_owned), ..TokenCreate::default() };
@@ -71,7 +68,12 @@ async fn status(client: &Client, row: &Row, key: &str, page: Option<&str>) -> u1
 }
 
 /// Sends all requests about a VM that this caller has no right to make, and returns their number.
-async fn refused(client: &Client, caller: &Caller, (vm, id): (&str, VmId), page: Option<&str>) -> usize {
+async fn refused(
+    client: &Client,
+    caller: &Caller,
+    (vm, id, labels): &(&str, VmId, BTreeSet<String>),
+    page: Option<&str>,
+) -> usize {
     let is_known = async || (status(client, &ListVms::ROW, "", page).await == 200).then_some(());
     eventually("the host to know the token", is_known).await;
     let mut count = 0;
@@ -79,7 +81,7 @@ async fn refused(client: &Client, caller: &Caller, (vm, id): (&str, VmId), page:
         let row = &route.row;
         let object = match row.about {
             About::Pool => Object::Pool,
-            About::Vm => Object::Vm(id, &NO_LABELS),
+            About::Vm => Object::Vm(*id, labels),
             About::Part => Object::Part,
         };
         if may(caller, row.action, object).is_err() {
@@ -103,17 +105,18 @@ async fn each_request_that_a_role_does_not_allow_is_refused_by_every_host() {
     };
     let (shop, secret) = (make("shop").await, make("secret").await);
     let page = format!("https://{}:7411", b.address);
-    for (role, only_shop, vm) in [
-        (Role::Viewer, false, ("shop", shop)),
-        (Role::Operator, false, ("shop", shop)),
-        (Role::Administrator, false, ("shop", shop)),
-        (Role::Viewer, true, ("shop", shop)),
-        (Role::Operator, true, ("secret", secret)),
-    ] {
-        let on = if only_shop { Scope::Vm(shop) } else { Scope::Pool };
+    a.local().ask(label("shop", &["sales"])).await.unwrap();
+    let (own, other) = (("shop", shop, BTreeSet::from(["sales".to_owned()])), ("secret", secret, BTreeSet::new()));
+    let of_pool = [Role::Viewer, Role::Operator, Role::Administrator].map(|role| (role, Scope::Pool, None, &own));
+    let mut cases = Vec::from(of_pool);
+    for role in [Role::Viewer, Role::Operator] {
+        for (on, text) in [(Scope::Vm(shop), "shop"), (Scope::Label("sales".to_owned()), "label=sales")] {
+            cases.extend([&own, &other].map(|vm| (role, on.clone(), Some(text.to_owned()), vm)));
+        }
+    }
+    for (role, on, only, vm) in cases {
         let caller = Caller::Token(Grant { role: role.into(), on });
-        let token =
-            TokenCreate { role: Some(role), vm: only_shop.then(|| "shop".to_owned()), ..TokenCreate::default() };
+        let token = TokenCreate { role: Some(role), vm: only, ..TokenCreate::default() };
         let token = a.local().ask(CreateToken { token }).await.unwrap().token;
         let (master, other) = (a.remote(&token), b.remote(&token));
         let count = refused(&master, &caller, vm, None).await;
@@ -250,4 +253,19 @@ async fn a_token_ends_at_its_time() {
         let refused = refusal(host.local().ask(CreateToken { token }).await);
         assert_eq!((refused.error, refused.field.as_deref()), (ErrorCode::Invalid, Some(field)), "{refused:?}");
     }
+}
+
+#[tokio::test]
+async fn curl_with_a_token_creates_shows_and_deletes_a_vm() {
+    let host = Host::start(1);
+    host.create_pool().await;
+    let token = host.local().ask(CreateToken { token: TokenCreate::default() }).await.unwrap().token;
+    let authorization = format!("authorization: Bearer {token}");
+    let ask = async |path: &str, more: &[&str]| {
+        curl(&[&["--insecure", "--header", &authorization, &url(&host, path)], more].concat()).await
+    };
+    let made = ask("/v1/vms", &["--json", &serde_json::to_string(&small_vm("shop")).unwrap()]).await;
+    assert!(ask("/v1/vms/shop", &[]).await.contains(r#""name":"shop""#), "{made}");
+    let deleted = ask("/v1/vms/shop", &["--request", "DELETE"]).await;
+    assert!(host.local().ask(ListVms {}).await.unwrap().is_empty(), "{deleted}");
 }

@@ -1,7 +1,5 @@
 //! What browsers and programs such as curl get from a real pool: certificates that they can check, and refusals for pages of other web sites.
 
-mod harness;
-
 use std::path::Path;
 
 use ev_api::ErrorCode;
@@ -12,7 +10,8 @@ use ev_api::routes::{
     ChangeSettings, CreateToken, ListAudit, ListTokens, RemoveCertificate, RenewKeys, RenewWebAuthority,
     SetCertificate, ShowCertificate, ShowPool,
 };
-use harness::{Host, curl, eventually, is_code, refusal, url};
+
+use crate::harness::{Host, curl, eventually, is_code, refusal, url};
 
 fn is_answered(said: &str) -> bool {
     said.starts_with("HTTP/2 200")

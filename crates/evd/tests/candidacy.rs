@@ -1,7 +1,5 @@
 //! Which levels a VM is offered on real hosts, and that it gets them.
 
-mod harness;
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -11,7 +9,8 @@ use ev_api::ErrorCode;
 use ev_api::client::Client;
 use ev_api::routes::{CreateVm, ProtectVm, ShowCandidacy, ShowVm};
 use ev_api::vm::{CandidacyView, Protect, VmCreate, VmView};
-use harness::{Host, eventually, is_code, patience, refusal, small_vm, timed, while_heard, within};
+
+use crate::harness::{Host, eventually, is_code, patience, refusal, small_vm, timed, while_heard, within};
 
 /// The tracking library beside `evd`, as a build of everything leaves it.
 fn build_library() {

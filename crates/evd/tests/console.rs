@@ -3,9 +3,6 @@
 //! A script makes the day of what a busy pool tells in some seconds, and plays it to the page faster than real time. `cargo xtask bench console` does this
 //! with more hosts and VMs. It also measures the page while it is connected to that pool.
 
-mod busy;
-mod harness;
-
 use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -15,8 +12,10 @@ use ev_api::routes::{ChangePower, FollowPool, InviteUser, ListVms, SetUser};
 use ev_api::stream::StreamFrom;
 use ev_api::user::{RoleOn, UserSet};
 use ev_api::vm::{DesiredChange, DesiredState, PowerState};
-use harness::{Host, eventually};
 use serde_json::{Map, Value};
+
+use crate::busy;
+use crate::harness::{Host, eventually};
 
 /// The most that each figure may be.
 const BUDGETS: &str = include_str!("../../../console/budgets.json");

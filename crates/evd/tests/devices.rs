@@ -1,11 +1,10 @@
 //! Devices of a VM for Windows: what a new one has, and what is said when they change.
 
-mod harness;
-
 use ev_api::devices::{DevicesChange, NicModel};
 use ev_api::routes::{ChangeDevices, CreateVm, ShowVm};
 use ev_api::vm::{NicSpec, VmCreate};
-use harness::{Host, small_vm};
+
+use crate::harness::{Host, small_vm};
 
 #[tokio::test]
 async fn windows_gets_another_network_adapter_at_its_next_start_and_the_way_to_its_old_address() {

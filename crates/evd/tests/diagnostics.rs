@@ -1,7 +1,5 @@
 //! Files for supporters: they have what helps, and no secret from any place.
 
-mod harness;
-
 use std::fs;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -17,7 +15,8 @@ use ev_api::routes::{
 };
 use ev_api::user::{RoleOn, UserSet};
 use ev_api::vm::VmCreate;
-use harness::{Host, eventually, small_vm};
+
+use crate::harness::{Host, eventually, small_vm};
 
 /// In each file and password of these tests that no supporter may see.
 const MARK: &str = "horse-battery-staple";

@@ -1,7 +1,5 @@
 //! The open console of a guest ends when its user loses the role for it. The test takes the place of the guest.
 
-mod harness;
-
 use std::time::Duration;
 
 use ev_api::client::Client;
@@ -10,12 +8,13 @@ use ev_api::routes::{CreateVm, OpenConsole, SetUser, ShowPool};
 use ev_api::user::{RoleOn, UserSet};
 use ev_api::vm::VmCreate;
 use ev_vm::spec::PID_FILE;
-use harness::{Host, PASSWORD, accept, eventually, invite, patience, small_vm, timed, while_heard};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
+
+use crate::harness::{Host, PASSWORD, accept, eventually, invite, patience, small_vm, timed, while_heard};
 
 const VM: &str = "db01";
 

@@ -1,8 +1,6 @@
 //! Disks, network adapters, processors and memory of an existing VM: which changes are possible, and which are refused before anything is
 //! changed.
 
-mod harness;
-
 use ev_api::ErrorCode;
 use ev_api::hardware::{DeviceChoice, DiskAdd, NicAdd, Presence, SizeView, VmChange};
 use ev_api::job::{JobState, JobView};
@@ -11,7 +9,8 @@ use ev_api::routes::{
 };
 use ev_api::storage::DiskPlaces;
 use ev_api::vm::{DesiredChange, DesiredState, Done, PowerState, VmCreate, VmView};
-use harness::{Host, eventually, is_code, refusal, small_vm};
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm};
 
 const VM: &str = "db01";
 

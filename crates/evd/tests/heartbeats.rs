@@ -1,7 +1,5 @@
 //! A host sends its heartbeats on time while strangers guess passwords. The test listens in the place of the other host.
 
-mod harness;
-
 use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,8 +8,9 @@ use std::time::Duration;
 use ev_api::route::Route;
 use ev_api::routes::SignInUser;
 use ev_core::pool::Settings;
-use harness::{Host, curl, patience, url};
 use tokio::task::JoinSet;
+
+use crate::harness::{Host, curl, patience, url};
 
 const HEARTBEAT_PORT: u16 = 7413;
 

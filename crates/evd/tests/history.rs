@@ -1,7 +1,5 @@
 //! The pool knows what a VM did before anybody looked, also after its master has died.
 
-mod harness;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,8 +10,9 @@ use ev_core::ids::{MemberId, VmId};
 use ev_core::report::{AmReport, Level3Report, Level3State};
 use ev_wire::peer::PeerRequest;
 use ev_wire::transport::PeerClient;
-use harness::{Host, eventually, report, small_vm, while_heard};
 use serde_json::Value;
+
+use crate::harness::{Host, eventually, report, small_vm, while_heard};
 
 const PAUSE_US: u64 = 1_234;
 

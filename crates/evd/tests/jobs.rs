@@ -1,7 +1,5 @@
 //! Work that takes a while is a job: it has an end that can be waited for, it outlives the pool master, and a repeated request does nothing twice.
 
-mod harness;
-
 use std::path::Path;
 
 use ev_api::ErrorCode;
@@ -18,9 +16,10 @@ use ev_api::vm::{DesiredChange, DesiredState, DiskSpec, VmCreate};
 use ev_core::vm::{DISKS_MAX, DiskFormat, Firmware, GuestSystem};
 use ev_image::Packed;
 use ev_image::ovf::{self, ExportedFile, Machine, MachineDisk};
-use harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use uuid::Uuid;
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
 
 async fn show(host: &Host, number: u64) -> JobView {
     host.local().ask(ShowJob { job: number.to_string() }).await.unwrap()

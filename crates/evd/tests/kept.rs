@@ -1,7 +1,5 @@
 //! Disks that no VM uses any more, of which nothing removes the last copy, and disks that came back in an older state.
 
-mod harness;
-
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +10,8 @@ use ev_api::routes::{
     ChangeSettings, CreateVm, DeleteVm, ListAlerts, ListDeletedVms, ListEvents, ListHosts, PurgeVm, RestoreVm, ShowVm,
 };
 use ev_api::vm::{DeletedVmView, Done, VmRestore, VmView};
-use harness::{Host, eventually, is_code, refusal, small_vm};
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm};
 
 const BYTES: &[u8] = b"the only copy of somebody's accounts";
 

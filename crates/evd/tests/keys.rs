@@ -1,7 +1,5 @@
 //! What a removed host knows opens nothing, and the hosts that stay notice nothing of their new keys.
 
-mod harness;
-
 use ev_api::client::ClientError;
 use ev_api::host::{HostRemove, HostState, HostView};
 use ev_api::routes::{ListHosts, RemoveHost, RenewKeys, ShowPool};
@@ -11,10 +9,11 @@ use ev_wire::identity::{
     Identity, Peer, PoolAuthority, Role, fingerprint_of_pem, new_key_and_request, server_name, sign_request,
 };
 use ev_wire::stream::{read_frame, write_frame};
-use harness::{Host, eventually};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+
+use crate::harness::{Host, eventually};
 
 const API: u16 = 7411;
 const PEERS: u16 = 7412;

@@ -1,7 +1,5 @@
 //! A daemon renews the leases of all VMs on its host. The test takes the place of the VMs' Availability Managers.
 
-mod harness;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +10,9 @@ use ev_core::availability::lease::{HostLease, SignOfLife};
 use ev_core::ids::Generation;
 use ev_core::time::Instant;
 use ev_wire::lease::LeaseFiles;
-use harness::{Host, eventually, small_vm, while_heard};
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::harness::{Host, eventually, small_vm, while_heard};
 
 fn now() -> Instant {
     let time = clock_gettime(ClockId::Boottime);

@@ -1,11 +1,10 @@
 //! The licence of a pool: it is checked and shown, and nothing depends on it.
 
-mod harness;
-
 use ev_api::ErrorCode;
 use ev_api::licence::{Licence, TEST_KEY};
 use ev_api::routes::{CreateVm, ListAlerts, SetLicence, ShowLicence};
-use harness::{Host, is_code, refusal, small_vm};
+
+use crate::harness::{Host, is_code, refusal, small_vm};
 
 #[tokio::test]
 async fn a_licence_that_has_ended_is_shown_and_changes_nothing() {

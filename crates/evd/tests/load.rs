@@ -2,9 +2,6 @@
 //!
 //! `cargo xtask bench api` runs this with 15 hosts and 500 VMs.
 
-mod busy;
-mod harness;
-
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::mpsc;
@@ -13,8 +10,10 @@ use std::time::{Duration, Instant};
 use ev_api::receiver::{ReceiverSet, Way, Webhook};
 use ev_api::routes::{FollowPool, SetReceiver};
 use ev_api::stream::{Line, Object, StreamFrom};
-use harness::{Host, within};
 use tokio::task::JoinSet;
+
+use crate::busy;
+use crate::harness::{Host, within};
 
 const READERS: usize = 10;
 

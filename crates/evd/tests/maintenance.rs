@@ -1,12 +1,11 @@
 //! Hosts leave service and return to it. No guest runs in these tests.
 
-mod harness;
-
 use ev_api::ErrorCode;
 use ev_api::job::JobState;
 use ev_api::maintenance::{MaintenanceBegin, MaintenanceEnd, MaintenancePurpose, MaintenanceStage};
 use ev_api::routes::{BeginMaintenance, CreateVm, EndMaintenance, ListHosts, PlanMaintenance, ShowJob};
-use harness::{Host, eventually, is_code, refusal, small_vm};
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm};
 
 async fn stage(host: &Host) -> Option<MaintenanceStage> {
     let hosts = host.local().ask(ListHosts {}).await.ok()?;

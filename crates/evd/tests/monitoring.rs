@@ -1,15 +1,13 @@
 //! Monitoring systems read metrics of the pool by token, and each event is in the host's journal once.
 
-mod harness;
-
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
+use crate::harness::{Host, eventually, patience, small_vm};
 use ev_api::pool::{Role, TokenCreate};
 use ev_api::routes::{CreateToken, CreateVm};
-use harness::{Host, eventually, patience, small_vm};
 use tokio::net::UnixDatagram;
 
 /// Asks as Prometheus does: with a token, and with the pool's authority as the only one that is trusted.

@@ -1,7 +1,5 @@
 //! Moves of VMs, as far as no guest is needed: what is refused before anything is changed, and how a move is cancelled.
 
-mod harness;
-
 use std::path::Path;
 
 use ev_api::ErrorCode;
@@ -9,7 +7,8 @@ use ev_api::client::{Client, ClientError};
 use ev_api::job::JobState;
 use ev_api::routes::{CancelMove, ChangePower, CreateVm, MoveVm, ShowJob, ShowVm, SwitchVm};
 use ev_api::vm::{DesiredChange, DesiredState, Done, PowerState, SwitchTo, VmCreate, VmMove, VmView};
-use harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
 
 async fn move_to(client: &Client, host: &str, restart: bool) -> Result<Done, ClientError> {
     let how = VmMove { host: Some(host.to_owned()), restart };

@@ -1,8 +1,6 @@
 //! Tests that people get mails and webhooks when alerts begin and end. No message is lost while the server is away or
 //! the pool master changes. The tests also check that watch URLs are called.
 
-mod harness;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -17,7 +15,8 @@ use ev_api::routes::{
     CreateToken, ListEvents, ListReceivers, RemoveHost, RemoveReceiver, SetReceiver, ShowPool, TestReceiver,
     TestReceivers,
 };
-use harness::{Host, eventually, is_code, patience, refusal, server_address, while_heard, within};
+
+use crate::harness::{Host, eventually, is_code, patience, refusal, server_address, while_heard, within};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ev-notify/tests/smtp_server.py");
 

@@ -1,7 +1,5 @@
 //! The console of one pool shows another one. Both are real, and only what the other pool allows goes through.
 
-mod harness;
-
 use ev_api::ErrorCode;
 use ev_api::audit::AuditView;
 use ev_api::client::ClientError;
@@ -14,8 +12,9 @@ use ev_api::routes::{
 use ev_api::token::InvitationText;
 use ev_api::user::{InvitationAccept, RoleOn, SignedIn, UserSet};
 use ev_api::vm::{DesiredChange, DesiredState, Done};
-use harness::{Host, audit_with, curl, eventually, is_code, refusal, small_vm, url};
 use serde_json::{Value, json};
+
+use crate::harness::{Host, audit_with, curl, eventually, is_code, refusal, small_vm, url};
 
 const PASSWORD: &str = "lamp orbit seven mustard";
 

@@ -1,7 +1,5 @@
 //! Pools made, joined, left, with right and wrong tokens, over restarts.
 
-mod harness;
-
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
@@ -18,7 +16,8 @@ use ev_api::routes::{
     RemoveHost, RemoveNetwork, RevokeToken, SetNetwork, ShowNetwork, ShowPool,
 };
 use ev_api::vm::{VmCreate, VmView};
-use harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm, while_heard};
 
 #[tokio::test]
 async fn two_hosts_make_a_pool_and_each_finds_the_master() {

@@ -1,8 +1,6 @@
 //! Tests that the pool refuses impossible requests about snapshots before it changes anything. Also tests that a
 //! snapshot is taken although the pool master dies meanwhile. Scenarios with guests test the rest.
 
-mod harness;
-
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
@@ -13,8 +11,9 @@ use ev_api::snapshot::{SnapshotClone, SnapshotTake, SnapshotsAsked};
 use ev_core::ids::SnapshotId;
 use ev_wire::am::{AmAnswer, AmCall};
 use ev_wire::local::{LocalHandler, LocalServer};
-use harness::{Host, eventually, is_code, refusal, small_vm};
 use uuid::Uuid;
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm};
 
 #[tokio::test]
 async fn a_snapshot_with_a_bad_name_or_on_an_unknown_host_is_refused() {

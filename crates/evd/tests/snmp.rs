@@ -1,15 +1,14 @@
 //! Management systems are told by SNMP, and ask: with the programs of net-snmp, in versions 2c and 3.
 
-mod harness;
-
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use ev_api::ErrorCode;
 use ev_api::receiver::{ReceiverSet, Snmp, SnmpReaderSet, SnmpVersion, Way};
 use ev_api::routes::{CreateVm, ListHosts, RemoveSnmpReader, SetReceiver, SetSnmpReader, TestReceiver};
-use harness::{Host, eventually, is_code, refusal, server_address, small_vm};
 use tempfile::TempDir;
+
+use crate::harness::{Host, eventually, is_code, refusal, server_address, small_vm};
 
 const SECRET: &str = "correct horse battery";
 

@@ -1,14 +1,13 @@
 //! File systems of a host that are not mounted when the daemon starts, or are read-only.
 
-mod harness;
-
 use std::path::Path;
 use std::process::Command;
 
 use ev_api::event::AlertView;
 use ev_api::routes::{CreateVm, ListAlerts, ListVms};
 use ev_api::vm::VmView;
-use harness::{Host, eventually, small_vm};
+
+use crate::harness::{Host, eventually, small_vm};
 
 fn run(program: &str, arguments: &[&str]) {
     let status = Command::new(program).args(arguments).status().unwrap();

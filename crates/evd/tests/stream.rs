@@ -1,7 +1,5 @@
 //! The stream of any host begins with the whole pool, and each change follows within a second. A token gets only what it may see.
 
-mod harness;
-
 use std::time::Duration;
 
 use ev_api::client::{Client, ClientError};
@@ -9,7 +7,8 @@ use ev_api::lines::Lines;
 use ev_api::pool::{Role, TokenCreate};
 use ev_api::routes::{CreateToken, CreateVm, DeleteVm, FollowPool, ListTokens, RevokeToken};
 use ev_api::stream::{Line, Object, ObjectId, StreamFrom};
-use harness::{Host, patience, small_vm, timed, while_heard};
+
+use crate::harness::{Host, patience, small_vm, timed, while_heard};
 
 async fn follow(client: &Client, from: StreamFrom) -> Lines {
     client.follow_lines(FollowPool { from }).await.unwrap()
@@ -131,4 +130,17 @@ async fn a_token_is_told_of_its_vm_only_and_nothing_after_its_end() {
     let (ended, took) = timed(tokio::time::timeout(patience(), end)).await;
     ended.expect("it ends");
     assert!(took < ev_pace::deadline(Duration::from_secs(5)), "{took:?}");
+}
+
+#[tokio::test]
+async fn the_stream_of_a_pool_in_which_nothing_happens_is_never_silent_for_long() {
+    let host = Host::start(1);
+    host.create_pool().await;
+    let mut lines = follow(&host.local(), StreamFrom::default()).await;
+    until(&mut lines, "everything", whole).await;
+    for _ in 0..3 {
+        let is_sign_of_life = |line: &Line| matches!(line, Line::Beat { .. } | Line::Figures { .. }).then_some(());
+        let ((), took) = timed(until(&mut lines, "a beat or figures", is_sign_of_life)).await;
+        assert!(took < ev_pace::deadline(Duration::from_secs(3)), "{took:?}");
+    }
 }

@@ -1,11 +1,9 @@
 //! A client that is generated from the API's description compiles, and works with a real pool.
 
-mod harness;
-
 use std::path::Path;
 use std::process::Command;
 
-use harness::Host;
+use crate::harness::Host;
 
 fn run(command: &mut Command) -> String {
     let output = command.output().unwrap();

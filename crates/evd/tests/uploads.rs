@@ -1,7 +1,5 @@
 //! Uploads that break off continue where they stopped, and those that can't succeed are refused early.
 
-mod harness;
-
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -18,13 +16,14 @@ use ev_api::vm::{DiskSpec, VmCreate};
 use ev_core::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
 use ev_image::Packed;
 use ev_image::ovf::{self, ExportedFile, Machine, MachineDisk, OwnSettings};
-use harness::{Host, eventually, is_code, refusal, small_vm, timed};
 use http_body_util::BodyExt;
 use http_body_util::channel::Channel;
 use hyper::body::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use uuid::Uuid;
+
+use crate::harness::{Host, eventually, is_code, refusal, small_vm, timed};
 
 /// The length of the files here, in bytes.
 const LENGTH: usize = 3 << 20;

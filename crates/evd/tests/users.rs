@@ -1,7 +1,5 @@
 //! People sign in with their names and second factors, do what their roles allow, and are locked out by nobody but root.
 
-mod harness;
-
 use ev_api::ErrorCode;
 use ev_api::audit::AuditView;
 use ev_api::client::{Client, ClientError};
@@ -13,8 +11,9 @@ use ev_api::routes::{
     SignOut, TurnOffSecondFactor, TurnOnSecondFactor, VerifyAudit,
 };
 use ev_api::user::{FirstCode, HandOver, PasswordAgain, Proof, SignIn, SignedIn};
-use harness::{Host, PASSWORD, accept, audit_with, eventually, invite, is_code, refusal, small_vm, stranger};
 use totp_rs::Totp;
+
+use crate::harness::{Host, PASSWORD, accept, audit_with, eventually, invite, is_code, refusal, small_vm, stranger};
 
 async fn sign_in(client: &Client, user: &str, password: &str, browser: Option<&str>) -> Result<SignedIn, ClientError> {
     let (user, password, browser) = (user.to_owned(), password.to_owned(), browser.map(str::to_owned));

@@ -11,9 +11,10 @@ use crate::steps::heading;
 pub fn measure(test: &str, hosts: u8, vms: u32, output: Output) -> Result<Map<String, Value>> {
     heading(&format!("{hosts} hosts, {vms} VMs"));
     let result = tempfile::NamedTempFile::new()?;
+    show(cargo().args(["build", "--release", "--workspace", "--bin", "ev-quorumd"]))?;
     // What the test prints is not a part of the result.
     let mut command = cargo();
-    command.args(["test", "--release", "--quiet", "--package", "evd", "--test", test]);
+    command.args(["test", "--release", "--quiet", "--workspace", "--test", "daemons", "--", "--exact", test]);
     command.env("EVENKEEL_LOAD", format!("{hosts},{vms}")).env("EVENKEEL_LOAD_RESULT", result.path());
     show(command.stdout(std::io::stderr()))?;
     let text = std::fs::read_to_string(result.path()).context("reading what was measured")?;

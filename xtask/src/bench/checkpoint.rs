@@ -8,7 +8,8 @@ use serde_json::{Map, Value, json};
 
 use super::Output;
 use super::lab::{self, printed};
-use crate::run::{cargo, show, target};
+use crate::ci::build_example;
+use crate::run::target;
 use crate::steps::heading;
 
 /// Memory in GiB, MiB that were written once, pages written in each epoch.
@@ -38,7 +39,7 @@ impl Extent {
 
 pub fn run(extent: &Extent, output: Output) -> Result<()> {
     lab::build()?;
-    show(cargo().args(["build", "--release", "--package", "ev-vm", "--example", "pause"]))?;
+    build_example("pause")?;
     let mut measured = Map::new();
     heading("pauses");
     for (name, case) in CASES {

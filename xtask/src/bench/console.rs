@@ -14,7 +14,8 @@ const BUDGETS: &str = include_str!("../../../console/budgets.json");
 pub fn run(hosts: u8, vms: u32, output: Output) -> Result<()> {
     setup::run()?;
     console::build()?;
-    let measured = busy_pool::measure("console", hosts, vms, output)?;
+    let measured =
+        busy_pool::measure("console::a_page_stays_small_and_quick_however_long_it_is_open", hosts, vms, output)?;
     let broken = broken(&measured)?;
     ensure!(broken.is_empty(), "the console does not keep its budgets (console/budgets.json): {}", broken.join("; "));
     Ok(())

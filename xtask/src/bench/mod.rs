@@ -136,7 +136,13 @@ pub fn run(bench: &Bench) -> Result<()> {
         }
         Bench::Snapshot { output } => snapshot::run(*output),
         Bench::Watched { rounds, output } => watched::run(*rounds, *output),
-        Bench::Api { hosts, vms, output } => busy_pool::measure("load", *hosts, *vms, *output).map(drop),
+        Bench::Api { hosts, vms, output } => busy_pool::measure(
+            "load::ten_readers_see_each_change_within_a_second_and_cost_little",
+            *hosts,
+            *vms,
+            *output,
+        )
+        .map(drop),
         Bench::Console { hosts, vms, output } => console::run(*hosts, *vms, *output),
         Bench::DeltaCopy { output, size_gib, filled_gib, changed_mib } => {
             delta_copy::run(*output, *size_gib, *filled_gib, changed_mib)

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
+use crate::ci::build_example;
 use crate::run;
 use crate::steps::heading;
 
@@ -66,9 +67,7 @@ impl MirrorDisk {
     /// Builds the program and makes the certificates.
     pub fn prepare(folder: &Path, socket: &Path, images: [&Path; 2], size_bytes: u64) -> Result<Self> {
         heading("building ours for release");
-        let build = ["build", "--quiet", "--release", "--package", "ev-mirror", "--example", "mirror-disk"];
-        run::show(run::cargo().args(build))?;
-        let program = run::target().join("release/examples/mirror-disk");
+        let program = build_example("mirror-disk")?;
         let papers = folder.join("papers");
         run::quiet(Command::new(&program).arg("papers").arg(&papers))?;
         let images = images.map(Path::to_path_buf);

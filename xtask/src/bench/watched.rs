@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Output, checkpoint, median, mirror};
+use crate::ci::build_example;
 use crate::run::{cargo, show, target};
 use crate::steps::heading;
 use crate::{guests, setup};
@@ -64,7 +65,7 @@ pub fn run(rounds: u32, output: Output) -> Result<()> {
     guests::make_small()?;
     heading("building");
     show(cargo().args(["build", "--release", "--workspace", "--bins"]))?;
-    show(cargo().args(["build", "--release", "--package", "ev-vm", "--example", "pause"]))?;
+    build_example("pause")?;
     heading("starting a pool that is watched now and then");
     let mut pool = Watched::start()?;
     let mut rows = Vec::new();

@@ -1,7 +1,5 @@
 //! What the tests with real `ev-am` processes and a real QEMU share.
 
-#![allow(dead_code)]
-
 pub mod path;
 pub mod pool;
 mod reserved;
@@ -13,7 +11,7 @@ use std::time::Duration;
 
 use ev_core::ids::HostId;
 use ev_core::report::{AmReport, GuestState};
-use ev_vm::{Guest, GuestPaths};
+use ev_vm::GuestPaths;
 use ev_wire::am::{AmAnswer, AmCall, AmConfig, MemberEndpoint, Times, Turns};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -247,17 +245,6 @@ pub async fn until_guest(pool: &Pool, host: HostId, what: &str, wanted: impl Fn(
 
 pub fn running(state: &GuestState) -> bool {
     matches!(state, GuestState::Running { .. })
-}
-
-pub fn paused(state: &GuestState) -> bool {
-    matches!(state, GuestState::Paused { .. })
-}
-
-/// Whether QEMU says that the guest's processors run. The AM must be dead: QMP takes one client.
-pub async fn processors_run(paths: &GuestPaths) -> bool {
-    let guest = Guest::attach(paths).await.unwrap().unwrap();
-    let qmp = guest.qmp().await.unwrap();
-    qmp.status().await.unwrap() == ev_vm::RunState::Running
 }
 
 /// The guest's serial port.

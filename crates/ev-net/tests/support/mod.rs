@@ -1,7 +1,5 @@
 //! Runs each test in its own network namespace.
 
-#![allow(dead_code)]
-
 pub mod machine;
 pub mod place;
 

@@ -1,7 +1,5 @@
 //! A pool whose members run in this process and talk over real TLS on the loopback interface.
 
-#![allow(dead_code, reason = "each test file uses its part")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

@@ -1,7 +1,5 @@
 //! What the tests with a real QEMU share: folders, a disk server, a guest of one sector that obeys its serial port.
 
-#![allow(dead_code)]
-
 pub mod checkpoints;
 pub mod tracked;
 

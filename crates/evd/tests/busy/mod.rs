@@ -1,14 +1,16 @@
 //! A pool in which each VM changes once a second.
 //!
-//! The hosts' daemons are real. A script stands for each Availability Manager, and the reports that it would send come from here.
+//! The daemons of the hosts and of the quorum server are real. A script stands for each Availability Manager, and the reports that it would send come from here.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use ev_api::host::HostState;
-use ev_api::routes::{CreateVm, ListHosts, ListVms};
+use ev_api::pool::QuorumAdd;
+use ev_api::routes::{AddQuorumServer, CreateVm, ListHosts, ListVms};
 use ev_core::authority::{Authority, Power};
 use ev_core::ids::{DiskId, HostId, MemberId, VmId};
 use ev_core::report::{AmReport, CopyProgress, DiskReport, GuestState, Level3Report, Level3State, ReplicaState};
@@ -44,11 +46,13 @@ pub fn size() -> (u8, usize) {
 /// The hosts. With them, the scripts end that stand for Availability Managers.
 pub struct Pool {
     pub hosts: Vec<Host>,
+    quorum_server: Child,
     _manager: tempfile::TempDir,
 }
 
 impl Drop for Pool {
     fn drop(&mut self) {
+        let _ = self.quorum_server.kill().and_then(|()| self.quorum_server.wait());
         for host in &mut self.hosts {
             // It would start them again.
             host.kill();
@@ -70,7 +74,16 @@ pub async fn pool(hosts: u8, vms: usize, start: Instant) -> (Pool, JoinSet<()>) 
     let manager = folder.path().join("manager");
     std::fs::write(&manager, MANAGER).unwrap();
     std::fs::set_permissions(&manager, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let pool = Pool { hosts: joined(hosts, &manager).await, _manager: folder };
+    let config = folder.path().join("quorumd.toml");
+    let (address, state) = (harness::server_address(), folder.path().join("quorumd"));
+    std::fs::write(&config, format!("address = '{address}'\nstate_dir = '{}'\n", state.display())).unwrap();
+    let hosts = joined(hosts, &manager).await;
+    let quorum_server = quorumd(&config).spawn().expect("ev-quorumd is built: use --workspace");
+    let pool = Pool { hosts, quorum_server, _manager: folder };
+    let invite = async || quorumd(&config).arg("invite").output().ok().filter(|output| output.status.success());
+    let invitation = String::from_utf8(eventually("an invitation", invite).await.stdout).unwrap().trim().to_owned();
+    let server = QuorumAdd { name: "third".to_owned(), invitation };
+    pool.hosts[0].local().ask(AddQuorumServer { server }).await.unwrap();
     let mut machines = machines(&pool.hosts, vms).await;
 
     let mut reports = JoinSet::new();
@@ -80,6 +93,12 @@ pub async fn pool(hosts: u8, vms: usize, start: Instant) -> (Pool, JoinSet<()>) 
         reports.spawn(report(host.identity(), master, own, start));
     }
     (pool, reports)
+}
+
+fn quorumd(config: &Path) -> Command {
+    let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_evd")).with_file_name("ev-quorumd"));
+    command.arg("--config").arg(config).stdin(Stdio::null()).stderr(Stdio::null());
+    command
 }
 
 async fn joined(hosts: u8, manager: &Path) -> Vec<Host> {

@@ -1,7 +1,5 @@
 //! Real daemons on loopback addresses of their own.
 
-#![allow(dead_code, reason = "each test file uses its part")]
-
 use std::net::IpAddr;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -316,8 +314,4 @@ pub fn is_code(error: &ApiError, code: ErrorCode, part: &str) {
     assert_eq!(error.error, code, "{error:?}");
     let all = format!("{} {}", error.message, error.hint.as_deref().unwrap_or_default());
     assert!(all.contains(part), "{part:?} is not in {all:?}");
-}
-
-pub fn exists(path: &Path) -> bool {
-    path.exists()
 }

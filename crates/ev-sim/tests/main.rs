@@ -1,0 +1,8 @@
+//! Simulations of the decisions. All files are one program, because each further program makes the build longer.
+
+mod alone;
+mod availability;
+mod checkpoint;
+mod isolation;
+mod joint;
+mod mirror;

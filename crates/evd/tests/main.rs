@@ -1,0 +1,34 @@
+//! Tests with real daemons. All files are one program, because each further program makes the build longer.
+
+mod access;
+mod browsers;
+mod busy;
+mod candidacy;
+mod check;
+mod console;
+mod devices;
+mod diagnostics;
+mod guest_console;
+mod hardware;
+mod harness;
+mod heartbeats;
+mod history;
+mod jobs;
+mod kept;
+mod keys;
+mod leases;
+mod licence;
+mod load;
+mod maintenance;
+mod monitoring;
+mod moves;
+mod notify;
+mod other_pools;
+mod pool;
+mod snapshots;
+mod snmp;
+mod storage;
+mod stream;
+mod typescript;
+mod uploads;
+mod users;
