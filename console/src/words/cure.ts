@@ -21,6 +21,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "member-stopped":
     case "quorum-server-silent":
     case "storage-away":
+    case "audit-trail-fails":
       return look("hosts", object);
     case "storage-low": {
       // The VM whose snapshot takes the most space there.

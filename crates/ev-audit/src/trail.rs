@@ -44,13 +44,20 @@ pub struct Trail {
 }
 
 impl Trail {
+    /// `copies` gets each deed that was written, with its number, as long as it has room.
+    ///
     /// # Errors
     /// The system starts no thread.
-    pub fn start(folder: &Path) -> io::Result<Self> {
+    pub fn start(folder: &Path, copies: Option<SyncSender<(u64, Deed)>>) -> io::Result<Self> {
         let (deeds, waiting) = sync_channel(WAITING_MAX);
         let shared = Arc::default();
-        let task =
-            Task { folder: folder.to_owned(), writer: None, shared: Arc::clone(&shared), refusals: BTreeMap::new() };
+        let task = Task {
+            folder: folder.to_owned(),
+            writer: None,
+            shared: Arc::clone(&shared),
+            refusals: BTreeMap::new(),
+            copies,
+        };
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || task.run(&waiting))?;
         Ok(Self { folder: folder.to_owned(), deeds, shared })
     }
@@ -96,6 +103,7 @@ struct Task {
     writer: Option<Writer>,
     shared: Arc<Mutex<Shared>>,
     refusals: BTreeMap<(String, String), Refusals>,
+    copies: Option<SyncSender<(u64, Deed)>>,
 }
 
 impl Task {
@@ -185,6 +193,10 @@ impl Task {
             none => none.insert(Writer::open(&self.folder)?),
         };
         writer.append(deed.clone())?;
+        if let Some(copies) = &self.copies {
+            // The trail never waits for its copy.
+            let _ = copies.try_send((writer.number, deed.clone()));
+        }
         lock(&self.shared).trouble = None;
         Ok(())
     }

@@ -28,7 +28,7 @@ fn deed(time: &str, object: &str, refused: bool) -> Deed {
 /// Two records in one month, and one in the next.
 fn trail() -> (TempDir, Mark) {
     let folder = tempfile::tempdir().unwrap();
-    let trail = Trail::start(folder.path()).unwrap();
+    let trail = Trail::start(folder.path(), None).unwrap();
     for (time, object) in [("2026-11-30T10:00Z", "a"), ("2026-11-30T11:00Z", "b"), ("2026-12-01T00:00Z", "c")] {
         trail.note(deed(time, object, false));
     }
@@ -84,7 +84,7 @@ fn a_changed_a_missing_and_an_added_record_are_each_found() {
 fn the_trail_goes_on_after_a_power_failure_in_the_middle_of_a_line() {
     let (folder, _) = trail();
     edit(folder.path(), "2026-12.jsonl", |text| format!("{text}{{\"number\":4,\"ti"));
-    let trail = Trail::start(folder.path()).unwrap();
+    let trail = Trail::start(folder.path(), None).unwrap();
     trail.note(deed("2026-12-02T00:00Z", "d", false));
     let mark = wait(&trail, 4);
     assert_eq!(verify(folder.path(), &[mark]).unwrap(), 4);
@@ -93,7 +93,7 @@ fn the_trail_goes_on_after_a_power_failure_in_the_middle_of_a_line() {
 #[test]
 fn four_thousand_refusals_are_two_records() {
     let folder = tempfile::tempdir().unwrap();
-    let trail = Trail::start(folder.path()).unwrap();
+    let trail = Trail::start(folder.path(), None).unwrap();
     // The queue has room for all of these refusals, however slowly the thread writes. If there were more, some could be
     // lost.
     for number in 0..4_000 {

@@ -1,4 +1,4 @@
-//! Writes events into the journal of systemd, with fields that `journalctl` can search for.
+//! Writes events and records of the audit trail into the journal of systemd, with fields that `journalctl` can search for.
 //!
 //! | field | content |
 //! |---|---|
@@ -9,7 +9,11 @@
 //! | `EVENKEEL_OBJECT` | name of the host, VM or other object |
 //! | `EVENKEEL_BY` | who asked for it |
 //! | `EVENKEEL_CAUSE` | number of the first event with the same cause |
+//!
+//! A record of the audit trail has `EVENKEEL_AUDIT` (its number), `EVENKEEL_ACTION`, `EVENKEEL_FROM`, `EVENKEEL_OUTCOME` and `EVENKEEL_MORE`, beside
+//! the time, the object and who asked.
 
+use ev_api::audit::AuditView;
 use ev_api::event::{EventView, Severity};
 use libsystemd::logging::{Priority, journal_send};
 use uuid::{Builder, Uuid};
@@ -45,8 +49,33 @@ pub fn write_to_journal(pool: &str, event: &EventView) -> Result<(), String> {
         ("EVENKEEL_BY", event.by.clone()),
         ("EVENKEEL_CAUSE", event.cause.map(|cause| cause.to_string())),
     ];
+    send(priority, &text, fields)
+}
+
+/// Writes a record of the audit trail. This can wait, too.
+///
+/// # Errors
+/// The journal is not there.
+pub fn write_audit_to_journal(record: &AuditView) -> Result<(), String> {
+    let AuditView { time, number, by, from, action, object, outcome, more, host: _ } = record;
+    let fields = [
+        ("MESSAGE_ID", Some(message_id(Some("audit"), None).simple().to_string())),
+        ("SYSLOG_IDENTIFIER", Some("evenkeel-audit".to_owned())),
+        ("EVENKEEL_AUDIT", Some(number.to_string())),
+        ("EVENKEEL_TIME", Some(time.to_string())),
+        ("EVENKEEL_BY", Some(by.clone())),
+        ("EVENKEEL_FROM", from.clone()),
+        ("EVENKEEL_ACTION", Some(action.clone())),
+        ("EVENKEEL_OBJECT", Some(object.clone())),
+        ("EVENKEEL_OUTCOME", Some(outcome.clone())),
+        ("EVENKEEL_MORE", more.map(|more| more.to_string())),
+    ];
+    send(Priority::Info, &format!("{by}: {action} {object}: {outcome}"), fields)
+}
+
+fn send<const N: usize>(priority: Priority, text: &str, fields: [(&str, Option<String>); N]) -> Result<(), String> {
     let fields = fields.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    journal_send(priority, &text, fields).map_err(|error| error.to_string())
+    journal_send(priority, text, fields).map_err(|error| error.to_string())
 }
 
 fn message_id(kind: Option<&str>, alert: Option<&str>) -> Uuid {

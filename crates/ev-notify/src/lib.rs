@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use ev_core::pool::Way;
 pub use ev_snmp::Engine;
-pub use journal::{is_journal_wanted, write_to_journal};
+pub use journal::{is_journal_wanted, write_audit_to_journal, write_to_journal};
 pub use message::Message;
 pub use watch_url::check as check_watch_url;
 pub use webhook::check as check_webhook;

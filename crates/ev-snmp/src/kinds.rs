@@ -138,6 +138,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     143 IsolationAddressSilent "A host does not reach the isolation address."
     144 PoolForked "Two hosts have continued the pool without each other."
     145 VmForked "Two hosts have continued a VM without each other, with different data."
+    146 AuditTrailFails "A host can't write its audit trail."
 }
 
 /// The number of the notification that tells of an event.

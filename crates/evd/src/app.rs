@@ -138,7 +138,7 @@ impl App {
             load: Load::default(),
             missing_drives: MissingDrives::default(),
             desk: Desk::default(),
-            audit: Trail::start(&config.state_dir.join("audit")).context("cannot start the audit trail")?,
+            audit: crate::audit::start(&config).context("cannot start the audit trail")?,
             member: watch::Sender::new(None),
             start_member,
             trouble: Mutex::default(),

@@ -1,6 +1,7 @@
 //! `evd`: the control plane of one host.
 
 mod app;
+mod audit;
 mod background;
 mod between_hosts;
 mod boot;

@@ -5,10 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::harness::{Host, eventually, patience, small_vm};
 use ev_api::pool::{Role, TokenCreate};
-use ev_api::routes::{CreateToken, CreateVm};
+use ev_api::routes::{CreateToken, CreateVm, ListAlerts};
 use tokio::net::UnixDatagram;
+
+use crate::harness::{Host, audit_with, eventually, patience, small_vm};
 
 /// Asks as Prometheus does: with a token, and with the pool's authority as the only one that is trusted.
 const ASK: &str = "
@@ -122,7 +123,7 @@ async fn entries(journal: &UnixDatagram, kind: &str, object: &str) -> Vec<BTreeM
     while !all.last().is_some_and(is_last) {
         let received = tokio::time::timeout(patience(), journal.recv(&mut buffer)).await;
         let length = received.unwrap_or_else(|_| panic!("no {kind} of {object} in {all:?}")).unwrap();
-        all.push(fields(&buffer[..length]));
+        all.extend(Some(fields(&buffer[..length])).filter(|entry| entry.contains_key("EVENKEEL_EVENT")));
     }
     all
 }
@@ -157,4 +158,44 @@ async fn each_event_is_in_the_journal_once_also_after_journald_was_away() {
     all.extend(entries(&journal, "vm-created", "web01").await);
     let numbers: Vec<u64> = all.iter().map(number).collect();
     assert!(numbers.windows(2).all(|pair| pair[0] + 1 == pair[1]), "one is missing or there twice: {numbers:?}");
+}
+
+#[tokio::test]
+async fn records_of_the_audit_trail_are_in_the_journal_with_named_fields() {
+    let folder = tempfile::tempdir().unwrap();
+    let journal = UnixDatagram::bind(folder.path().join("socket")).unwrap();
+    let host = Host::start_as(1, &as_a_service(folder.path()), "");
+    host.create_pool().await;
+    host.local().ask(CreateVm { new: small_vm("db01") }).await.unwrap();
+    let mut buffer = vec![0; 1 << 16];
+    let record = loop {
+        let length = tokio::time::timeout(patience(), journal.recv(&mut buffer)).await.expect("a record").unwrap();
+        let entry = fields(&buffer[..length]);
+        if entry.get("EVENKEEL_ACTION").is_some_and(|action| action == "CreateVm") {
+            break entry;
+        }
+    };
+    assert_eq!((&*record["EVENKEEL_BY"], &*record["EVENKEEL_OUTCOME"]), ("root on host1", "done"));
+    let trail = audit_with(&host, |record| record.action == "CreateVm").await;
+    let written = trail.iter().find(|record| record.action == "CreateVm").unwrap();
+    assert_eq!(record["EVENKEEL_AUDIT"], written.number.to_string());
+}
+
+#[tokio::test]
+async fn an_audit_trail_that_cannot_be_written_is_an_alert_and_stops_no_request() {
+    let mut host = Host::start(1);
+    host.kill();
+    let folder = host.state().join("audit");
+    let _ = std::fs::remove_dir_all(&folder);
+    std::fs::write(&folder, "a file in the place of the folder").unwrap();
+    host.restart();
+    host.create_pool().await;
+    let has_alert = async || {
+        let alerts = host.local().ask(ListAlerts {}).await.ok()?;
+        Some(alerts.iter().any(|alert| alert.object == "host1" && alert.message.contains("audit trail")))
+    };
+    eventually("the alert", async || has_alert().await?.then_some(())).await;
+    std::fs::remove_file(&folder).unwrap();
+    eventually("the end of the alert", async || (!has_alert().await?).then_some(())).await;
+    audit_with(&host, |record| record.action == "CreatePool").await;
 }

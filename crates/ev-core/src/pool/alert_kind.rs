@@ -75,6 +75,8 @@ pub enum AlertKind {
          minutes"
     )]
     ReceiverAway { receiver: String, why: String },
+    #[display("{why}. Requests are still carried out, but their records can be lost")]
+    AuditTrailFails { host: HostId, why: String },
     #[display("{why}")]
     StorageAway {
         host: HostId,
@@ -251,6 +253,7 @@ impl AlertKind {
             Self::CertificateEnded => "certificate-ended".to_owned(),
             Self::CertificateKeyKnown => "certificate-key-known".to_owned(),
             Self::ReceiverAway { receiver, .. } => format!("receiver-away/{receiver}"),
+            Self::AuditTrailFails { host, .. } => format!("audit-trail/{host}"),
             Self::StorageAway { host, storage, .. } => {
                 format!("storage-away/{host}{}", part_of_key(storage.as_deref()))
             }
@@ -305,6 +308,9 @@ impl AlertKind {
             Self::ReceiverAway { receiver, .. } => format!(
                 "check the server that the message names, or change the receiver (ev notify-add). Then try it: ev notify-test {receiver}"
             ),
+            Self::AuditTrailFails { .. } => {
+                "free space in this folder, or repair its disk. The host tries again every 10 s".into()
+            }
             Self::StorageAway { .. } => {
                 "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all".into()
             }

@@ -40,3 +40,20 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pool::fixtures::{H1, pool};
+
+    #[test]
+    fn the_last_mark_of_each_of_the_newest_31_days_is_kept_whatever_time_a_host_claims() {
+        let mut state = pool();
+        for number in 0..80 {
+            let mark = AuditMark { unix_ms: 0, number, hash: String::new() };
+            state.mark_audit(number * DAY_MS / 2, H1, mark).unwrap();
+        }
+        let kept: Vec<u64> = state.audit_marks[&H1].iter().map(|mark| mark.number).collect();
+        assert_eq!(kept, (19..80).step_by(2).collect::<Vec<u64>>());
+    }
+}

@@ -4,11 +4,12 @@ use std::net::IpAddr;
 
 use ev_api::audit::{AuditNewest, AuditVerified, AuditView};
 use ev_api::{ApiError, ErrorCode};
-use ev_audit::{Deed, Mark, Record};
+use ev_audit::{Deed, Mark};
 use jiff::Timestamp;
 
 use super::Call;
 use crate::app::App;
+use crate::audit::view;
 use crate::between_hosts::{ListAuditHere, VerifyAuditHere};
 use crate::errors::internal;
 use crate::remote;
@@ -63,21 +64,7 @@ pub async fn here(call: &Call, newest: usize) -> Result<Vec<AuditView>, ApiError
     let read = tokio::task::spawn_blocking(move || ev_audit::newest(&folder, newest)).await;
     let records = read.map_err(|error| internal("reading the audit trail", &error))?;
     let records = records.map_err(|error| internal("reading the audit trail", &error))?;
-    Ok(records.into_iter().map(|record| view(&call.app.config.name, record)).collect())
-}
-
-fn view(host: &str, Record { number, deed, .. }: Record) -> AuditView {
-    AuditView {
-        time: deed.time,
-        host: host.to_owned(),
-        number,
-        by: deed.by,
-        from: deed.from,
-        action: deed.action,
-        object: deed.object,
-        outcome: deed.outcome,
-        more: deed.more,
-    }
+    Ok(records.into_iter().map(|record| view(&call.app.config.name, record.number, record.deed)).collect())
 }
 
 pub async fn verify(call: &Call) -> Vec<AuditVerified> {

@@ -39,6 +39,7 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         total_bytes: vms.map(|storage| storage.total_bytes),
         heard: heard.collect(),
         troubles,
+        audit_trouble: app.audit.trouble(),
         kept: app.kept.borrow().clone(),
         vms_folder: app.config.state_dir.join("vms").display().to_string(),
         folders: app.folders.borrow().iter().map(|(id, found)| (*id, found.view.clone())).collect(),

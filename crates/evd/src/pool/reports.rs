@@ -43,6 +43,9 @@ pub struct HostStatus {
     pub heard: Vec<Heard>,
     /// What is wrong on this host.
     pub troubles: Vec<String>,
+    /// Why the audit trail can't be written, if so.
+    #[serde(default)]
+    pub audit_trouble: Option<String>,
     /// Disks that are there for no VM.
     #[serde(default)]
     pub kept: Kept,

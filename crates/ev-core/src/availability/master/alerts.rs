@@ -118,6 +118,7 @@ impl Master {
         alerts_of_tokens(state, &mut wanted);
         alerts_of_certificate(state, &mut wanted);
         self.alerts_of_receivers(state, &mut wanted);
+        self.alerts_of_audit_trails(state, &mut wanted);
         self.alerts_of_vms(now, state, &mut wanted);
         self.alerts_of_put_aside(state, &mut wanted);
         self.alerts_of_missing_storages(state, &mut wanted);
@@ -149,6 +150,17 @@ impl Master {
                 Some(standing) if tried.is_none_or(Option::is_some) => wanted.keep([standing]),
                 None if tried.is_some_and(Option::is_some) => wanted.add(pool, kind),
                 Some(_) | None => {}
+            }
+        }
+    }
+
+    fn alerts_of_audit_trails(&self, state: &PoolState, wanted: &mut Wanted) {
+        for host in state.hosts() {
+            let alert = |why| AlertKind::AuditTrailFails { host: host.id, why };
+            match self.audit_trouble.get(&host.id) {
+                None => wanted.keep(state.alerts.get_key_value(&alert(String::new()).key())),
+                Some(None) => {}
+                Some(Some(why)) => wanted.add(&host.name, alert(why.clone())),
             }
         }
     }

@@ -2,14 +2,15 @@
 //! removed disks are deleted when their time is over.
 
 use super::Master;
-use super::kept::is_over;
+use super::kept::Deletion;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{Command, HardwareChange, PoolState};
+use crate::time::Instant;
 use crate::vm::RemovedDisk;
 
 impl Master {
-    pub(super) fn settle_hardware(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn settle_hardware(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         if state.features_at(unix_ms) < FeatureLevel::HOT_PLUG {
             return;
         }
@@ -22,7 +23,9 @@ impl Master {
             if !vm.devices_of_next_start().has_bridge && vm.hosts.iter().all(knows_bridges) {
                 out.push(change(HardwareChange::AddBridge));
             }
-            let is_due = |removed: &&RemovedDisk| !removed.is_purged && is_over(removed.unix_ms, unix_ms, state);
+            let is_due = |removed: &&RemovedDisk| {
+                self.is_over(Deletion::Disk { id: removed.disk.id, unix_ms: removed.unix_ms }, now, state)
+            };
             let due = vm.removed_disks.iter().filter(is_due);
             out.extend(due.map(|removed| change(HardwareChange::PurgeDisk { disk: removed.disk.id })));
         }
@@ -51,9 +54,10 @@ mod tests {
         master
     }
 
-    fn asked(master: &Master, unix_ms: u64, state: &PoolState) -> Vec<HardwareChange> {
+    fn asked(master: &Master, now_ms: u64, state: &PoolState) -> Vec<HardwareChange> {
         let mut out = Vec::new();
-        master.settle_hardware(unix_ms, state, &mut out);
+        // The time of day is wrong by a year.
+        master.settle_hardware(at(now_ms), 365 * DAY_MS, state, &mut out);
         let change = |command| match command {
             Command::VmHardware { change, .. } => change,
             other => panic!("{other:?}"),
@@ -83,16 +87,17 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_disk_is_kept_for_a_day() {
+    fn a_removed_disk_is_kept_for_a_day_whatever_the_time_of_day_is() {
         let mut state = upgraded(protected());
-        let master = Master::new(H2);
+        let mut master = Master::new(H2);
         let disk: DiskId = disk_id(1, 0);
-        // The fixture's commands come at 1 s.
         change(&mut state, HardwareChange::Remove { device: Device::Disk(disk), released: None });
+        master.note_deletions(at(1_000), &state);
         let purge = HardwareChange::PurgeDisk { disk };
         assert_eq!(asked(&master, DAY_MS, &state), []);
         assert_eq!(asked(&master, DAY_MS + 1_000, &state), std::slice::from_ref(&purge));
         change(&mut state, purge);
+        master.note_deletions(at(DAY_MS + 2_000), &state);
         assert_eq!(asked(&master, DAY_MS + 2_000, &state), []);
     }
 }

@@ -44,6 +44,8 @@ mod tests_moves;
 #[cfg(test)]
 mod tests_reboots;
 #[cfg(test)]
+mod tests_receivers;
+#[cfg(test)]
 mod tests_renew;
 #[cfg(test)]
 mod tests_storage;
@@ -121,6 +123,8 @@ pub struct Master {
     put_aside: BTreeMap<HostId, Vec<PutAside>>,
     /// Why each host can't use the storage of its replicas, if so; nothing is known of a host that is not in here.
     storage_away: BTreeMap<HostId, Option<String>>,
+    /// Why each host can't write its audit trail, with the same gaps.
+    audit_trouble: BTreeMap<HostId, Option<String>>,
     /// How full each host's storage is, with the same gaps.
     storage: BTreeMap<HostId, Storage>,
     /// The space that snapshots have for themselves on each host, with the same gaps.
@@ -137,6 +141,8 @@ pub struct Master {
     receivers: BTreeMap<String, Option<String>>,
     /// Since when hosts report nothing of a copy that they should have.
     missing_copies: BTreeMap<(SnapshotId, HostId), Instant>,
+    /// When this host first saw each deleted VM and removed disk whose files are kept.
+    deletions: BTreeMap<kept::Deletion, Instant>,
 }
 
 impl Master {
@@ -162,6 +168,7 @@ impl Master {
             without_memory_since: BTreeMap::new(),
             put_aside: BTreeMap::new(),
             storage_away: BTreeMap::new(),
+            audit_trouble: BTreeMap::new(),
             storage: BTreeMap::new(),
             snapshot_bytes: BTreeMap::new(),
             folders: BTreeMap::new(),
@@ -170,14 +177,15 @@ impl Master {
             fork: None,
             receivers: BTreeMap::new(),
             missing_copies: BTreeMap::new(),
+            deletions: BTreeMap::new(),
         }
     }
 
-    /// This member was elected: nothing that a predecessor knew is known here, but for the heartbeats.
+    /// This member was elected: it keeps only what it has seen itself, the heartbeats and the deletions.
     pub fn elected(&mut self, now: Instant) {
-        let heard = std::mem::take(&mut self.heard);
+        let (heard, deletions) = (std::mem::take(&mut self.heard), std::mem::take(&mut self.deletions));
         let (awake_since, last_tick) = (self.awake_since, self.last_tick);
-        *self = Self { leader_since: Some(now), awake_since, last_tick, heard, ..Self::new(self.me) };
+        *self = Self { leader_since: Some(now), awake_since, last_tick, heard, deletions, ..Self::new(self.me) };
     }
 
     /// This member leads no longer.
@@ -208,6 +216,11 @@ impl Master {
     /// Which receivers were tried, and why those can't be told of alerts that can't.
     pub fn receivers_tried(&mut self, receivers: BTreeMap<String, Option<String>>) {
         self.receivers = receivers;
+    }
+
+    /// Why a host can't write its audit trail, if so.
+    pub fn host_audit_trouble(&mut self, host: HostId, why: Option<String>) {
+        self.audit_trouble.insert(host, why);
     }
 
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member
@@ -263,10 +276,11 @@ impl Master {
     /// `unix_ms` stamps alerts.
     pub fn tick(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         self.decide(now, state, out);
+        self.note_deletions(now, state);
         if self.leads() && state.pool.is_some() {
-            Self::purge_deleted(unix_ms, state, out);
+            self.purge_deleted(now, state, out);
             self.make_room(unix_ms, state, out);
-            self.settle_hardware(unix_ms, state, out);
+            self.settle_hardware(now, unix_ms, state, out);
             self.settle_comparisons(unix_ms, state, out);
             self.settle_snapshots(now, unix_ms, state, out);
             self.note_lacking_memory(now, state);
@@ -306,6 +320,7 @@ impl Master {
         self.pending.retain(|vm, pending| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == pending.seen));
         self.put_aside.retain(|host, _| state.members.contains_key(host));
         self.storage_away.retain(|host, _| state.members.contains_key(host));
+        self.audit_trouble.retain(|host, _| state.members.contains_key(host));
         self.storage.retain(|host, _| state.members.contains_key(host));
         self.snapshot_bytes.retain(|host, _| state.members.contains_key(host));
         self.uplinks.retain(|host, _| state.members.contains_key(host));

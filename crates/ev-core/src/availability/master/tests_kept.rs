@@ -14,18 +14,41 @@ fn tick(master: &mut Master, unix_ms: u64, state: &PoolState) -> Vec<Command> {
     out
 }
 
-#[test]
-fn a_deleted_vms_disks_are_kept_for_a_day() {
+/// Whether a master wants to purge the first VM, at this time since its boot and this time of day.
+fn purges(master: &mut Master, now_ms: u64, unix_ms: u64, state: &PoolState) -> bool {
+    let mut out = Vec::new();
+    master.tick(at(now_ms), unix_ms, state, &mut out);
+    out.contains(&Command::VmPurge { id: vm_id(1) })
+}
+
+fn with_deleted_vm() -> PoolState {
     let mut state = protected();
-    // The fixture's commands come at 1 s.
     state.must(Command::VmDelete { id: vm_id(1) });
+    state
+}
+
+#[test]
+fn a_deleted_vms_disks_are_kept_for_a_day_also_when_another_host_becomes_pool_master() {
+    let mut state = with_deleted_vm();
     let mut master = Master::new(H2);
-    master.elected(at(0));
-    let purge = Command::VmPurge { id: vm_id(1) };
-    assert!(!tick(&mut master, DAY_MS, &state).contains(&purge));
-    assert!(tick(&mut master, DAY_MS + 1_000, &state).contains(&purge));
-    state.must(purge.clone());
-    assert!(!tick(&mut master, DAY_MS + 2_000, &state).contains(&purge));
+    assert!(!purges(&mut master, 1_000, 1_000, &state));
+    master.elected(at(DAY_MS / 2));
+    assert!(!purges(&mut master, DAY_MS, DAY_MS, &state));
+    assert!(purges(&mut master, DAY_MS + 1_000, DAY_MS + 1_000, &state));
+    state.must(Command::VmPurge { id: vm_id(1) });
+    assert!(!purges(&mut master, DAY_MS + 2_000, DAY_MS + 2_000, &state));
+}
+
+#[test]
+fn a_wrong_clock_does_not_change_for_how_long_a_deleted_vm_is_kept() {
+    let state = with_deleted_vm();
+    for wrong_unix_ms in [0, 365 * DAY_MS] {
+        let mut master = Master::new(H2);
+        master.elected(at(0));
+        assert!(!purges(&mut master, 1_000, wrong_unix_ms, &state));
+        assert!(!purges(&mut master, DAY_MS, wrong_unix_ms, &state));
+        assert!(purges(&mut master, DAY_MS + 1_000, wrong_unix_ms, &state));
+    }
 }
 
 #[test]
