@@ -33,7 +33,6 @@ await page.getByText("Connecting to the screen").waitFor({ state: "hidden", ...w
 
 console.log("looking for obstacles on each page");
 assert.deepEqual(await findingsOnAllPages(page, address, "shop"), []);
-await page.setViewportSize({ width: 1280, height: 800 });
 
 console.log("two people act on one VM at once");
 await page.goto(`${address}/#/vms/shop`);

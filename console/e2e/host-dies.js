@@ -1,7 +1,7 @@
 // The host that serves the page dies, and then the last host falls silent: node host-dies.js ADDRESS SECRET VM
 // The VM runs on h1 at Level 3.
 import assert from "node:assert/strict";
-import { findings } from "./axe.js";
+import { findingsInState } from "./axe.js";
 import { accept, open } from "./browser.js";
 import { done, lab, within } from "./lab.js";
 
@@ -31,7 +31,7 @@ await lab("freeze h2");
 await page.getByText(/As of/).waitFor(within(4));
 console.log(`the page says that it is old after ${Date.now() - start} ms`);
 assert.ok(await page.getByRole("button", { name: "Power" }).isDisabled(), "nothing can be done without a connection");
-assert.deepEqual(await findings(page), []);
+assert.deepEqual(await findingsInState(page, "no connection"), []);
 await lab("thaw h2");
 await page.getByText("Live").waitFor(within(10));
 

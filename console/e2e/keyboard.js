@@ -34,8 +34,6 @@ await page.getByText("Live").waitFor();
 console.log("reaching everything on each page");
 const missed = [];
 for (const [name, path] of Object.entries(pages(vm))) {
-  // On this page, the guest gets all keys until Ctrl+].
-  if (name === "vm-console") continue;
   await page.goto(`${address}/${path}`);
   await page.waitForTimeout(SLOW.includes(name) ? 2000 : 300);
   const count = await page.evaluate(watchFocus);

@@ -1,7 +1,7 @@
 // A person looks at another pool, and changes it when that pool allows it: node pools.js ADDRESS SECRET "LINK FINGERPRINT VM"
 // The other pool is h2 alone. LINK is the person's invitation there, and VM is off.
 import assert from "node:assert/strict";
-import { findings } from "./axe.js";
+import { findingsInState } from "./axe.js";
 import { accept, open, signIn } from "./browser.js";
 import { done, lab, within } from "./lab.js";
 
@@ -38,8 +38,7 @@ assert.equal(start, `${plant}/#/vms/${vm}`, "an action leads to the same VM in t
 const found = [];
 for (const path of ["", "/hosts", "/events", `/vms/${vm}`, "/settings"]) {
   await page.goto(`${address}/#/pool/plant${path}`);
-  await page.waitForTimeout(300);
-  found.push(...(await findings(page)).map((text) => `${path}: ${text}`));
+  found.push(...(await findingsInState(page, `another pool${path}`)));
 }
 assert.deepEqual(found, []);
 

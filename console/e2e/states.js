@@ -46,6 +46,7 @@ console.log("a page that waits for its first news says so");
 await viewer.route("**/v1/stream*", () => {});
 await viewer.reload();
 await viewer.getByText(/Waiting for .* to describe the pool/).waitFor();
+await look(viewer, "loading");
 await viewer.unroute("**/v1/stream*");
 await viewer.getByText("Live").waitFor(within(10));
 

@@ -57,7 +57,7 @@
     {:else if tab === "hardware"}
       <Hardware {vm} />
     {:else if tab === "protect"}
-      <Protect {vm} />
+      {#key vm.uuid}<Protect {vm} />{/key}
     {:else}
       {#if hasAlerts}<section class="panel"><h2>Needs you</h2><Alerts vm={vm.name} /></section>{/if}
       <Protection {vm} />

@@ -28,6 +28,13 @@
     if (await again.ask()) [failures, attempt] = [0, attempt + 1];
   }
 
+  /** The guest gets all other keys, also Tab. */
+  function giveKeyboardBack(event: KeyboardEvent) {
+    if (!(event.ctrlKey && event.key === "]")) return;
+    event.stopPropagation();
+    document.getElementById("after-console")?.focus();
+  }
+
   $effect(() => {
     void attempt;
     const target = place;
@@ -39,6 +46,9 @@
       if (isOver) return;
       const screen = new Rfb(target, address, { wsProtocols: protocols(token) });
       screen.scaleViewport = true;
+      // noVNC takes the keyboard only after a click.
+      const canvas = target.querySelector("canvas");
+      if (canvas) Object.assign(canvas, { tabIndex: 0, role: "application", ariaLabel: "Screen of the guest" });
       screen.addEventListener("connect", () => {
         isOpen = true;
         failures = 0;
@@ -69,7 +79,7 @@
     <button class="button" aria-pressed={shows === "serial"} onclick={() => (shows = "serial")}>Serial line</button>
   </div>
   <p class="quiet" role="status">
-    {#if shows === "serial"}Ctrl+] gives the keyboard back to this page.{:else if !off && !isOpen}Connecting to the screen …{/if}
+    {#if !off}{shows === "serial" || isOpen ? "Ctrl+] gives the keyboard back to this page." : "Connecting to the screen …"}{/if}
   </p>
 </div>
 {#if isElsewhere && (shows === "serial" || failures >= TRIED)}
@@ -86,7 +96,7 @@
 {#if off}
   <p class="panel empty">{off}</p>
 {:else if shows === "screen"}
-  <div class="screen" bind:this={place}></div>
+  <div class="screen" bind:this={place} onkeydowncapture={giveKeyboardBack}></div>
 {:else}
   <iframe class="screen" title="Serial line of {vm.name}" src="/serial.html#{encodeURIComponent(`${vm.uuid},${connection.address}`)}"></iframe>
 {/if}

@@ -39,15 +39,16 @@
   const keeper = $derived([vm.active, ...vm.hosts].find((host) => host && host !== overwritten?.host) ?? "its other host");
   const isUnclear = $derived(chosen > 0 && target !== "" && !overwritten);
   const isChange = $derived(chosen !== vm.level || isOther || overwritten !== null);
-  /** The VM that the pool was asked about. The check takes work on both hosts, so it is done once. */
-  let asked = "";
+  /** The check takes work on both hosts, so only the person repeats it. */
+  let isAsked = false;
   const off = $derived(lacks("operator", vm));
   const of = (level: number) => checked?.find((one) => one.level === level);
 
+  const check = () => attempt.make(async () => (checked = await act(() => ask(api().GET("/v1/vms/{vm}/candidacy", pathOf(vm))))));
   $effect(() => {
-    if (vm.uuid === asked || off) return;
-    asked = vm.uuid;
-    void attempt.make(async () => (checked = await act(() => ask(api().GET("/v1/vms/{vm}/candidacy", pathOf(vm))))));
+    if (isAsked || off) return;
+    isAsked = true;
+    void check();
   });
 
   const choice = $derived({
@@ -99,6 +100,7 @@
 {#if chosen > 0 && !session.pool}<Overwrite bind:target />{/if}
 <p class="next">
   <button class="button first named" disabled={hindrance("operator", vm) !== "" || isUnclear || !isChange} onclick={() => (asks = true)}>{isChange ? choice.name : "Choose another level"}</button>
+  {#if attempt.problem || checked?.some((one) => !one.candidate)}<button class="button" disabled={attempt.isBusy} onclick={check}>Check again</button>{/if}
   <a class="button" href={to("vms", vm.name)}>Cancel</a>
 </p>
 {#if asks}<Ask title="{choice.name}?" choices={[choice]} mustType={overwritten ? target.trim() : ""} close={() => (asks = false)} after={() => go("vms", vm.name)} />{/if}
@@ -150,6 +152,7 @@
   }
   .next {
     display: flex;
+    flex-wrap: wrap;
     gap: 8px;
   }
 </style>

@@ -78,6 +78,18 @@ fn a_person_installs_and_protects_a_vm_and_sees_its_host_die_and_return() {
 }
 
 #[test]
+fn a_person_protects_snapshots_exports_and_moves_a_vm_and_its_consoles_follow_it() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let mut arguments = TinyImage::find().create_arguments("till", "64M", TinyImage::ADDRESS);
+    arguments.extend(["--host", "h1"].map(str::to_owned));
+    pool.ok("h1", &arguments);
+    pool.ok("h1", &["vm-start", "till"]);
+    in_client(&lab, || eventually("the guest to answer", LIMIT, || TinyGuest::connect(TinyImage::ADDRESS).map(drop)));
+    use_console(&lab, "q1", pool, "anna", "operations.js", "till");
+}
+
+#[test]
 fn a_person_looks_at_another_pool_and_changes_it_when_that_pool_allows_it() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::of(&lab);
