@@ -15,6 +15,8 @@ use crate::guests::programs;
 use crate::owners::Owners;
 use crate::wait::eventually;
 
+/// The folder of all labs.
+const LABS: &str = "/var/tmp/ev-lab";
 /// Names another QEMU for the hosts than the installed one.
 const QEMU_VARIABLE: &str = "EV_TEST_QEMU";
 /// Names the folder that the packages of QEMU 10.0 were unpacked in; `cargo xtask test` sets it.
@@ -67,6 +69,37 @@ impl TestLab {
         Self::with(hosts, 0, None, None, None)
     }
 
+    /// Lets Ctrl+C remove the labs of this process before it ends. Their guests and daemons would run on otherwise.
+    ///
+    /// # Panics
+    /// If the signal can't be waited for.
+    pub fn remove_all_at_ctrl_c() {
+        std::thread::spawn(|| {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            runtime.block_on(tokio::signal::ctrl_c()).expect("Ctrl+C can be waited for");
+            eprintln!("\nremoving the hosts and guests");
+            // The other threads fail when their hosts vanish. They must not report that, or end the process too early.
+            std::panic::set_hook(Box::new(|_| {
+                loop {
+                    std::thread::park()
+                }
+            }));
+            let is_own = |dir: &PathBuf| {
+                dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&Self::name_prefix()))
+            };
+            for dir in entries(Path::new(LABS)).into_iter().filter(is_own) {
+                if let Err(error) = Lab::open(&dir).and_then(Lab::down) {
+                    eprintln!("the lab in {} was not removed: {error}", dir.display());
+                }
+            }
+            std::process::exit(130);
+        });
+    }
+
+    fn name_prefix() -> String {
+        format!("t{}-", std::process::id())
+    }
+
     fn with(
         hosts: u8,
         quorum_servers: u8,
@@ -76,8 +109,8 @@ impl TestLab {
     ) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
         let number = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = LabName::new(&format!("t{}-{number}", std::process::id())).expect("a short name");
-        let dir = Path::new("/var/tmp/ev-lab").join(name.to_string());
+        let name = LabName::new(&format!("{}{number}", Self::name_prefix())).expect("a short name");
+        let dir = Path::new(LABS).join(name.to_string());
         let mut options = LabOptions::new(name);
         options.dir = dir.clone();
         options.hosts = hosts;

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
+    TestLab::remove_all_at_ctrl_c();
     let rounds = first.and_then(|text| text.parse().ok()).unwrap_or(2);
     let lose_a_row = second.is_some_and(|word| word == "lose-a-row");
     if !lose_a_row {
