@@ -77,6 +77,11 @@ impl Postgres {
         Ok(self.client.batch_execute("COPY (SELECT 1) TO '/tmp/agent-hangs'")?)
     }
 
+    /// Whether the agent has begun to hang after [`Self::hang_agent`]. The script removes the file then.
+    pub fn agent_hangs(&mut self) -> Result<bool, ClientError> {
+        Ok(self.client.query_one("SELECT (pg_stat_file('/tmp/agent-hangs', true)).size IS NULL", &[])?.get(0))
+    }
+
     /// `pg_amcheck` over the whole database, with the heap behind each index: what it complained about, if it did.
     pub fn check_integrity(lab: &Lab) -> Result<(), String> {
         let program = "/usr/lib/postgresql/15/bin/pg_amcheck";

@@ -54,5 +54,23 @@ fn a_snapshot_has_file_systems_at_rest_and_is_taken_all_the_same_if_the_agent_ha
     // The agent stops hanging after the snapshot, and only then brings the file systems to rest. They must continue.
     take_at_rest(pool, "agent-continues");
     load.wait_for_more(50, LIMIT);
+
+    // The Availability Manager dies before the file systems are at rest. The next one must let them continue.
+    let mut database = in_client(&lab, || eventually("the database to answer", LIMIT, Postgres::connect));
+    in_client(&lab, || database.hang_agent()).expect("the database answers");
+    pool.ok("h1", &["vm-snapshot", "db01", "--name", "manager-dies"]);
+    in_client(&lab, || {
+        eventually("the agent to hang", LIMIT, || match database.agent_hangs() {
+            Ok(true) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+    });
+    lab.kill_program("h1", "ev-am").expect("it runs");
+    eventually("the next Availability Manager to let the file systems continue", LIMIT, || {
+        let log: String = lab.manager_logs().into_values().collect();
+        let of_next = log.rsplit_once("taking up the guest").map_or("", |(_, rest)| rest);
+        if of_next.contains("were still at rest, and continue") { Ok(()) } else { Err("it has not logged that") }
+    });
+    load.wait_for_more(50, LIMIT);
     assert_eq!(load.stop().reconnects, 0, "the guest ran on");
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 use ev_api::snapshot::SnapshotView;
 use ev_api::vm::VmView;
 use ev_tests::{
-    BESIDE_LOAD, DebianGuest, Load, Pool, Postgres, Protected, Service, TestLab, TinyGuest, TinyImage,
-    assert_median_below, eventually, in_client, logged, rows_after_recovery,
+    BESIDE_LOAD, DebianGuest, EvFailure, Load, Pool, Postgres, Protected, Service, System, TestLab, TinyGuest,
+    TinyImage, assert_median_below, eventually, in_client, logged, rows_after_recovery,
 };
 
 /// A guest boots, or its database recovers, on an emulated processor.
@@ -98,6 +98,70 @@ fn a_snapshot_is_taken_on_one_host_while_the_other_one_is_away() {
 }
 
 #[test]
+fn the_command_of_everrun_takes_a_snapshot_on_the_named_host_and_of_an_outdated_replica_only_with_force() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let mut arguments = TinyImage::find().create_arguments("tiny", "256M", TinyImage::ADDRESS);
+    arguments.extend(["--host", "h1"].map(str::to_owned));
+    pool.ok("h1", &arguments);
+    pool.ok("h1", &["vm-protect", "tiny", "--level", "1", "--wait"]);
+    pool.ok("h1", &["vm-start", "tiny"]);
+    let load = Load::start(&lab, 0, || TinyGuest::connect(TinyImage::ADDRESS));
+    load.wait_for_more(50, LIMIT);
+    let uuid = format!("uuid={}", pool.wait_in_sync("h1", "tiny", LIMIT).uuid);
+    let take = |name: &str, more: &[&str]| {
+        pool.ev("h2", &[&["pvm-snapshot", &uuid, "--name", name, "--wait"], more].concat())?;
+        let listed = complete(pool, "h2", "tiny");
+        Ok::<_, EvFailure>(listed.into_iter().find(|snapshot| snapshot.name == name).expect("it is listed").hosts)
+    };
+    assert_eq!(take("both", &[]).expect("it is taken"), HOSTS);
+    assert_eq!(take("first", &["--host1"]).expect("it is taken"), ["h1"]);
+    assert_eq!(take("second", &["--host2"]).expect("it is taken"), ["h2"]);
+
+    // The guest writes without the second host, and then only that host is left.
+    lab.kill("h2").expect("dies");
+    load.wait_for_more(200, LIMIT);
+    load.stop();
+    pool.ok("h1", &["vm-force-off", "tiny", "--wait"]);
+    lab.kill("h1").expect("dies");
+    lab.start("h2").expect("starts");
+    eventually("the refusal of the outdated replica", LIMIT, || match take("old", &["--host2"]) {
+        Err(refusal) if refusal.message.contains("out of date") => Ok(()),
+        Err(other) => Err(other),
+        Ok(hosts) => panic!("it was taken on {hosts:?}"),
+    });
+    let forced = eventually("the second host to take it", LIMIT, || take("old", &["--host2", "--force"]));
+    assert_eq!(forced, ["h2"]);
+    let refusal = pool.ev("h2", &["vm-unprotect", "tiny"]).expect_err("h2 would delete the only disks that are left");
+    assert!(refusal.message.contains("stays protected"), "{refusal}");
+}
+
+#[test]
+fn a_rotten_block_of_a_level_3_vm_is_found_by_snapshots_that_are_deleted_afterwards() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    let (pool, standby) = (system.pool, system.other_than(&system.protected("h1").active_host()));
+    let state = lab.plan().state_dir(lab.plan().node(&standby).expect("a host"));
+    let folder = state.join("vms").join(system.uuid());
+    let replica = std::fs::File::options().write(true).open(folder.join("disk-0.raw")).expect("it is there");
+    // The guest does not write at the end of its disk.
+    let offset = replica.metadata().expect("it is open").len() - (1 << 20);
+    replica.write_all_at(&[0x5a; 4096], offset).expect("it is written");
+    pool.ok("h1", &["pool-set", "--scrub-interval", "1s"]);
+    eventually("the alert", LIMIT, || {
+        let alerts = pool.ev("h1", &["alert-list", "--output", "json"]).map_err(|failure| failure.to_string())?;
+        if alerts.contains(&format!("at offset {offset}")) { Ok(()) } else { Err(alerts) }
+    });
+    pool.ok("h1", &["pool-set", "--scrub-interval", "0"]);
+    eventually("the copies to be deleted", LIMIT, || {
+        let left = std::fs::read_dir(folder.join("snapshots")).expect("the standby had a copy").count();
+        if left == 0 { Ok(()) } else { Err(format!("{left} are left")) }
+    });
+    assert!(snapshots(pool, system.vm).is_empty());
+    system.goes_on(&stream);
+}
+
+#[test]
 fn a_database_starts_from_a_clone_with_every_row_that_was_acknowledged_before() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);
@@ -173,7 +237,9 @@ fn a_database_starts_from_each_of_twenty_snapshots_that_show_one_moment_although
     }
     assert!(counts.iter().max() > counts.iter().min(), "the guest did not count: {counts:?}");
     let holds = lab.manager_logs().into_values().flat_map(|log| logged(&log, "held_us"));
-    assert_median_below(HOLD_MAX, "writes were held", holds.map(Duration::from_micros).collect());
+    let holds: Vec<Duration> = holds.map(Duration::from_micros).collect();
+    println!("the longest of {} holds: {:?}", holds.len(), holds.iter().max());
+    assert_median_below(HOLD_MAX, "writes were held", holds);
 }
 
 /// A guest that writes one rising number to some of its disks in turn. So these disks hold numbers that follow one another at any moment.

@@ -17,7 +17,7 @@ use crate::pool::member::Member;
 
 /// How often the pool master looks whether a comparison is due.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// The pool master repeats an unfinished comparison after this time.
+/// The pool master repeats an unfinished comparison after this time, or after the regular interval if that is shorter.
 const AGAIN: Duration = Duration::from_secs(24 * 3600);
 
 /// Runs until the task is ended.
@@ -31,7 +31,8 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
         if !member.is_master() || !member.node.is_up_to_date() || !is_known_to_all {
             continue;
         }
-        tried.retain(|_, at| at.elapsed() < AGAIN);
+        let again = AGAIN.min(Duration::from_secs(state.settings.scrub_interval_s));
+        tried.retain(|_, at| at.elapsed() < again);
         let outcome = match copies::next(&state, unix_ms_now(), |vm| !tried.contains_key(&vm)) {
             Step::Wait => Ok(()),
             Step::Take(vm) => {
