@@ -50,7 +50,7 @@ fn all_become(mut worse: Vec<&OutlookView>, unaffected: usize) -> String {
         lines.extend((more > 0).then(|| format!("{more} more {word}")));
     }
     match (worse.len(), unaffected) {
-        (0, 0) => lines.push("no VM should be running".to_owned()),
+        (0, 0) => lines.push("no VM is affected".to_owned()),
         (_, 0) => {}
         (0, 1) => lines.push("the VM continues".to_owned()),
         (0, all) => lines.push(format!("all {all} continue")),
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn the_worst_is_named_first_and_the_rest_is_counted() {
         let (web, db, shop) = (vm("web", Fate::Restarts), vm("db", Fate::Stops), vm("shop", Fate::Continues));
-        assert_eq!(becomes(&[]), "no VM should be running");
+        assert_eq!(becomes(&[]), "no VM is affected");
         assert_eq!(becomes(std::slice::from_ref(&shop)), "shop continues");
         assert_eq!(becomes(&[shop.clone(), shop.clone()]), "all 2 continue");
         assert_eq!(

@@ -65,3 +65,8 @@ fn no_such_path(path: &str) -> Response {
     };
     Instead::from(error).into_response()
 }
+
+/// The certificate of the web authority, with the type of file that browsers offer to import.
+pub fn authority_file(certificate: String) -> Response {
+    ([(header::CONTENT_TYPE, "application/x-x509-ca-cert")], certificate).into_response()
+}

@@ -66,7 +66,9 @@ fn pool_wide(routes: Routes) -> Routes {
         .on(async |call, SetCertificate { certificate }| certificate::set(&call, certificate).await)
         .on(async |call, RemoveCertificate {}| certificate::remove(&call).await)
         .on(async |call, RenewWebAuthority {}| certificate::renew_authority(&call).await)
-        .on_stream(async |call, ShowWebAuthority {}, _| Ok(certificate::authority_file(&call)?))
+        .on_stream(async |call, ShowWebAuthority {}, _| {
+            Ok(console::authority_file(certificate::authority_file(&call)?))
+        })
         .on(async |call, ListReceivers {}| receivers::list(&call))
         .on(async |call, SetReceiver { name, how }| receivers::set(&call, name, how).await)
         .on(async |call, RemoveReceiver { name }| receivers::remove(&call, name).await)

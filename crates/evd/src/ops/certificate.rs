@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
 use ev_api::certificate::{CertificateSet, CertificateView, OwnCertificateView, WebAuthorityView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
@@ -19,9 +17,6 @@ use crate::pool::web::{self, Key};
 
 /// Every member keeps it in the pool state.
 const BYTES_MAX: usize = 64 << 10;
-
-/// Browsers offer to import a file of this type.
-const AUTHORITY_TYPE: &str = "application/x-x509-ca-cert";
 
 pub fn show(call: &Call) -> CertificateView {
     let web = &call.state().web;
@@ -113,7 +108,7 @@ pub async fn renew_authority(call: &Call) -> Result<Done, ApiError> {
 }
 
 /// The web authority's certificate, as a file for browsers.
-pub fn authority_file(call: &Call) -> Result<Response, ApiError> {
+pub fn authority_file(call: &Call) -> Result<String, ApiError> {
     let Some(authority) = &call.state().web.authority else {
         return refuse(
             ErrorCode::NotFound,
@@ -121,5 +116,5 @@ pub fn authority_file(call: &Call) -> Result<Response, ApiError> {
             "an administrator can make one: ev certificate-authority --renew",
         );
     };
-    Ok(([(header::CONTENT_TYPE, AUTHORITY_TYPE)], authority.certificate.clone()).into_response())
+    Ok(authority.certificate.clone())
 }
