@@ -97,7 +97,8 @@
   }
   nav {
     display: flex;
-    gap: 22px;
+    flex-wrap: wrap;
+    gap: 0 clamp(14px, 4vw, 22px);
     margin: 16px 0;
     border-bottom: 1px solid var(--border);
   }
