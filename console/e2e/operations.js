@@ -1,4 +1,4 @@
-// A person protects a VM, takes and exports a snapshot, adds a disk, and empties its host: node operations.js ADDRESS SECRET VM
+// A person protects a VM, takes and exports a snapshot, adds a disk, empties its host, and moves it back: node operations.js ADDRESS SECRET VM
 // The VM runs on h1, without protection. Its serial line shows what is typed.
 import assert from "node:assert/strict";
 import { statSync } from "node:fs";
@@ -11,12 +11,12 @@ const found = [];
 const look = async (on, state) => found.push(...(await findingsInState(on, state)));
 
 const { browser, page } = await open(`${address}/#/invitation/${secret}`);
-page.setDefaultTimeout(within(60).timeout);
+page.setDefaultTimeout(within(30).timeout);
 await page.getByLabel("The same again").waitFor();
 await look(page, "an invitation");
 await accept(page, address, secret);
 const { browser: other, page: watcher } = await open(address);
-watcher.setDefaultTimeout(within(60).timeout);
+watcher.setDefaultTimeout(within(30).timeout);
 await watcher.getByLabel("Name").waitFor();
 await look(watcher, "signing in");
 await signIn(watcher, "anna");
@@ -91,6 +91,7 @@ await click("Close", dialog);
 
 console.log("adding a disk");
 await page.goto(`${address}/#/vms/${vm}/hardware`);
+await page.getByText("Add a disk or a network adapter").click();
 await page.getByLabel("Size in GiB").fill("0.05");
 await page.getByLabel("The guest gets it").first().selectOption("at its next start");
 await click("Add a disk");
@@ -109,8 +110,13 @@ await page.getByText("Running on h2").waitFor();
 await echoes("after");
 await page.goto(`${address}/#/hosts`);
 await click("Put back into service");
-await confirm("Put it back into service");
+await confirm("Put it back without its VMs");
+
+console.log("moving it back");
 await page.goto(`${address}/#/vms/${vm}`);
+await page.getByText("As protected as its level promises").waitFor();
+await click("Move to …");
+await confirm("Move to h1");
 await page.getByText("Running on h1").waitFor();
 await page.getByText("As protected as its level promises").waitFor();
 
