@@ -13,7 +13,12 @@ mount --rbind "$4" "$root/var/lib/evenkeel"
 mount --bind "$6" "$root$6"
 cd "$root"
 mount -t proc proc proc
+# systemd must not change the kernel's settings, which the machine around it has too. Only those of the network are this machine's own.
+mount --bind proc/sys/net proc/sys/net
+mount --rbind proc/sys proc/sys
+mount -o remount,bind,ro proc/sys
 mount -t sysfs sysfs sys
+mount -o remount,bind,ro sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs -o mode=755 tmpfs run
 # As after any boot.
