@@ -13,12 +13,23 @@ use crate::steps::step;
 /// The oldest release of Node that the tools run on.
 const NODE_MIN: u32 = 20;
 
-/// Checks, tests and builds the console.
-pub fn build() -> Result<()> {
+/// Builds the console if it is older than its source, and fails without Node. After each build of the console, evd must be compiled again.
+pub fn require() -> Result<()> {
+    require_node()?;
+    build_if_old()
+}
+
+fn require_node() -> Result<()> {
     ensure!(
         has_node(),
         "the console needs Node {NODE_MIN} or newer, with npm. Debian 13 has it (apt install nodejs npm), Debian 12 only an older one. Everything else is built without it"
     );
+    Ok(())
+}
+
+/// Checks, tests and builds the console.
+pub fn build() -> Result<()> {
+    require_node()?;
     let folder = workspace().join("console");
     if changed(&folder.join("package-lock.json"))? > changed(&folder.join("node_modules/.package-lock.json"))? {
         step("installing what the console is built with", 20, || {

@@ -24,7 +24,7 @@ pub fn stay() -> Result<()> {
 /// Sets up, builds, and takes the pictures of the console again.
 pub fn take_pictures() -> Result<()> {
     setup::run()?;
-    console::build()?;
+    console::require()?;
     guests::make_small()?;
     let programs = ci::build_release(&["ev-demo", "ev-lab"])?;
     let folder = workspace().join(PICTURES);

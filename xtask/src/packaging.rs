@@ -19,7 +19,7 @@ pub fn build() -> Result<()> {
     setup::run()?;
     setup::install_missing(&["debhelper"])?;
     // Without Node, other commands leave the console out. Packages must have it.
-    console::build()?;
+    console::require()?;
     let programs = ci::build_release(&[])?;
     let folder = target().join("packages");
     if folder.exists() {

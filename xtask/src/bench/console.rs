@@ -13,7 +13,7 @@ const BUDGETS: &str = include_str!("../../../console/budgets.json");
 
 pub fn run(hosts: u8, vms: u32, output: Output) -> Result<()> {
     setup::run()?;
-    console::build()?;
+    console::require()?;
     let measured =
         busy_pool::measure("console::a_page_stays_small_and_quick_however_long_it_is_open", hosts, vms, output)?;
     let broken = broken(&measured)?;
