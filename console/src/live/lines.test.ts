@@ -19,10 +19,12 @@ test("lines are whole however the network cuts them, and the last one is left ou
 
 test("a long line in many pieces takes no longer than its length", { timeout: 5_000 }, async () => {
   const piece = new TextEncoder().encode("x".repeat(100));
+  let left = 50_000;
   const body = new ReadableStream<Uint8Array>({
-    start(stream) {
-      stream.enqueue(new TextEncoder().encode('{"line":"beat","time":"'));
-      for (let number = 0; number < 50_000; number++) stream.enqueue(piece);
+    start: (stream) => stream.enqueue(new TextEncoder().encode('{"line":"beat","time":"')),
+    // One piece at a time: with all of them in its queue, the stream itself would take seconds.
+    pull(stream) {
+      if (left-- > 0) return stream.enqueue(piece);
       stream.enqueue(new TextEncoder().encode('"}\n'));
       stream.close();
     },
