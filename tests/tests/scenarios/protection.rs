@@ -59,5 +59,6 @@ fn a_vm_that_is_protected_while_its_availability_manager_starts_is_copied() {
         if text.contains("\"partner\": 2") { Ok(()) } else { Err("not yet".to_owned()) }
     });
     failpoint.disarm().expect("it goes on");
+    pool.ok("h1", &["vm-start", "tiny"]);
     Protected { lab: &lab, pool, vm: "tiny" }.in_sync("h1");
 }
