@@ -43,7 +43,8 @@ fn measure() -> Result<Map<String, Value>> {
     let folder = writes.folder();
     heading(&format!("taking {ROUNDS} snapshots"));
     let (mut alone, mut filling) = (Vec::new(), Vec::new());
-    for _ in 0..ROUNDS {
+    for round in 1..=ROUNDS {
+        eprintln!("    round {round} of {ROUNDS}");
         alone.push(writes.measure()?);
         filling.push(with_snapshot(&writes, &folder)?);
     }

@@ -114,7 +114,7 @@ fn coordinator(side: &Side) -> Result<()> {
     act(generation, &good)?;
     let mut linked = Instant::now();
     for event in events {
-        eprintln!("coordinator: {event:?}");
+        tell("coordinator", &event);
         match event {
             DiskEvent::ReplicaLost { seen, .. } if seen == generation => {
                 generation = generation.next();
@@ -151,13 +151,20 @@ fn coordinator(side: &Side) -> Result<()> {
     Ok(())
 }
 
+/// Leaves out the events that come in each round of a benchmark. Those of snapshots fill several screens.
+fn tell(side: &str, event: &DiskEvent) {
+    if !matches!(event, DiskEvent::Rest { .. } | DiskEvent::Snapshot { .. }) {
+        eprintln!("{side}: {event:?}");
+    }
+}
+
 fn replica(side: &Side) -> Result<()> {
     let (disk, events) = open(side, REPLICA, Initial::Target)?;
     let papers = papers::load(&side.papers, REPLICA)?;
     disk.role(Generation(1), DiskRole::Replica { coordinator: COORDINATOR }, true)?;
     std::thread::spawn(move || {
         for event in events {
-            eprintln!("replica: {event:?}");
+            tell("replica", &event);
             if let DiskEvent::Snapshot { filling, .. } = event {
                 snapshots::remove_when_saved(filling);
             }
