@@ -166,6 +166,7 @@
       {#if store.pool}
         {@render children()}
       {:else}
+        <h1 class="unseen">Loading</h1>
         <div class="outline" aria-hidden="true"><i></i><i></i><i></i></div>
         <p class="quiet waiting" role="status">
           Waiting for {connection.nameOf(connection.trying)} to describe the pool …
