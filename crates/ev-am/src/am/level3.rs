@@ -131,10 +131,10 @@ impl Am {
         if let Some(role) = self.role {
             self.become_standby(role);
         }
-        let (standing, wish) = (self.standing(), self.level3_wish());
+        let (standing, wish, is_moving) = (self.standing(), self.level3_wish(), self.vm().moving.is_some());
         let Some(guest) = self.part.guest_mut() else { return };
         let Some(active) = &guest.level3 else { return };
-        active.standing(standing);
+        active.record(standing, is_moving);
         if guest.wish.as_ref() != Some(&wish) {
             active.wish(wish.clone());
             guest.wish = Some(wish);

@@ -53,6 +53,7 @@ pub struct Driver {
     /// Open while the standby can't have taken over.
     heard: Arc<Gate>,
     wish: Wish,
+    is_moving: bool,
     lane: Option<Lane>,
     lanes: u64,
     memory: Option<(MemoryStream, Cut)>,
@@ -101,6 +102,7 @@ impl Driver {
             output_waits: false,
             heard,
             wish: Wish::No("it is being prepared".to_owned()),
+            is_moving: false,
             lane: None,
             lanes: 0,
             memory: None,
@@ -164,10 +166,17 @@ impl Driver {
                 self.stats.filled(shipper.filled_bytes());
             }
         }
-        let rested = self.engine.waits_for_rest(boot_time()) && self.work.as_mut().is_some_and(Work::processors_rest);
+        let rested = self.engine.waits_for_rest(boot_time()) && self.may_pause_often();
         self.tell(if rested { Event::Rested } else { Event::Tick });
         let state = self.state();
         self.report.renew(state, &self.stats, &self.spec.hold);
+    }
+
+    /// Whether frames should wait as briefly as possible, although that takes more pauses. Pauses cost an idle guest
+    /// nothing. A guest that moves accepts the cost for a second: TCP chooses its timeouts by the latest delays, so
+    /// after long epochs its clients would take long to reach it on the new host.
+    fn may_pause_often(&mut self) -> bool {
+        self.is_moving || self.work.as_mut().is_some_and(Work::processors_rest)
     }
 
     /// Whether a session may begin or go on now; to begin one takes a turn, until the standby holds the memory.
@@ -206,7 +215,10 @@ impl Driver {
     fn obey(&mut self, order: Order) {
         match order {
             Order::Wish(wish) => self.wish = wish,
-            Order::Standing(standing) => self.tell(Event::Record(standing)),
+            Order::Record { standing, is_moving } => {
+                self.is_moving = is_moving;
+                self.tell(Event::Record(standing));
+            }
             Order::Disks(disks) => self.spec.disks = disks,
             Order::Limits(limits) => self.spec.limits = limits,
             Order::Stream(Channel::Lane, stream) => self.take_lane(*stream),

@@ -77,7 +77,7 @@ pub enum ActiveNotice {
 /// What the AM tells the task.
 enum Order {
     Wish(Wish),
-    Standing(Standing),
+    Record { standing: Standing, is_moving: bool },
     Disks(DiskHandles),
     Limits(Limits),
     Stream(Channel, Box<Stream>),
@@ -111,9 +111,9 @@ impl Active {
         self.order(Order::Wish(wish));
     }
 
-    /// What the newest record leaves to the other host.
-    pub fn standing(&self, standing: Standing) {
-        self.order(Order::Standing(standing));
+    /// What the newest record allows the other host, and whether the VM is being moved.
+    pub fn record(&self, standing: Standing, is_moving: bool) {
+        self.order(Order::Record { standing, is_moving });
     }
 
     pub fn disks(&self, disks: DiskHandles) {
