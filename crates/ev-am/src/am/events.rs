@@ -1,6 +1,6 @@
 //! What each event means for the keeper and for the parts of the AM.
 
-use ev_core::availability::keeper::Event as KeeperEvent;
+use ev_core::availability::keeper::{Event as KeeperEvent, Role};
 use ev_core::ids::Generation;
 use ev_core::report::EndCause;
 use ev_mirror::{DiskEvent, PutBack};
@@ -153,6 +153,10 @@ impl Am {
                     return self.ended(since, cause, false).await;
                 }
                 self.end_ahead();
+                if cause == EndCause::Superseded && matches!(self.role, Some(Role::Replica { .. })) {
+                    // The other host serves the disks now, so this host can't flush them.
+                    return self.ended(since, cause, false).await;
+                }
                 self.flush_then_end(since, cause);
                 Stay::Yes
             }
