@@ -37,11 +37,11 @@
     document.title = `${name} · ${store.pool?.name ?? "Availability Center"}`;
   });
 
-  // The screens of guests must open after the host has died that these files come from. The page itself comes first.
+  // The screens of guests and the charts must open after the host has died that these files come from. The page itself comes first.
   const hasPool = $derived(store.pool !== null);
   $effect(() => {
     if (!hasPool) return;
-    const timer = setTimeout(() => void import("@novnc/novnc").catch(() => undefined), 3_000);
+    const timer = setTimeout(() => void Promise.allSettled([import("@novnc/novnc"), import("uplot")]), 3_000);
     return () => clearTimeout(timer);
   });
 

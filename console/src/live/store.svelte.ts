@@ -1,5 +1,6 @@
 // Everything that the page knows of the pool. Only the stream writes to it.
 import type { Alert, Event, Figures, Host, Job, Line, PoolObject, Vm } from "../api/types";
+import { byText, sortedByName } from "../words/order";
 import { Samples } from "./samples";
 
 /** Older ones are asked for on the page of events. */
@@ -18,7 +19,6 @@ type Kind = keyof Kinds;
 type Known = { [K in Kind]: Map<string | number, Kinds[K]> };
 
 const nothing = (): Known => ({ pool: new Map(), host: new Map(), vm: new Map(), alert: new Map(), job: new Map() });
-const byName = new Intl.Collator("en", { numeric: true }).compare;
 const SEVERITIES = ["critical", "warning", "info"];
 
 export class Store {
@@ -118,9 +118,9 @@ export class Store {
     const changed = this.#changed;
     this.#changed = new Set();
     if (changed.has("pool")) this.pool = known.pool.values().next().value ?? null;
-    if (changed.has("host")) this.hosts = [...known.host.values()].sort((a, b) => byName(a.name, b.name));
+    if (changed.has("host")) this.hosts = sortedByName(known.host.values());
     if (changed.has("vm")) {
-      this.vms = [...known.vm.values()].sort((a, b) => byName(a.name, b.name));
+      this.vms = sortedByName(known.vm.values());
       for (const vm of this.samples.keys()) if (!known.vm.has(vm)) this.samples.delete(vm);
     }
     if (changed.has("alert")) this.alerts = [...known.alert.values()].sort(worstFirst);
@@ -133,7 +133,7 @@ export class Store {
 }
 
 function worstFirst(a: Alert, b: Alert): number {
-  return SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity) || a.since.localeCompare(b.since);
+  return SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity) || byText(a.since, b.since);
 }
 
 function id(kind: Kind, object: Kinds[Kind]): string | number {

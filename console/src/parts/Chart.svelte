@@ -1,6 +1,6 @@
 <!-- A small chart over time, with its newest value as text. -->
 <script lang="ts">
-  import uPlot from "uplot";
+  import type uPlot from "uplot";
   import "uplot/dist/uPlot.min.css";
   import { tick } from "../words/amounts";
 
@@ -12,6 +12,13 @@
   let place = $state<HTMLElement>();
   let width = $state(0);
   let plot: uPlot | undefined;
+  let Plot = $state.raw<typeof uPlot>();
+  let isMissing = $state(false);
+  // The library is slow to start, so the first page does not wait for it. Its file comes from the host that served this page, which can be dead.
+  import("uplot").then(
+    (library) => (Plot = library.default),
+    () => (isMissing = true),
+  );
 
   const colour = (name: string) => getComputedStyle(document.documentElement).getPropertyValue(name).trim();
 
@@ -21,7 +28,7 @@
     return values.flatMap((value, place) => (value !== null && values[place - 1] == null && values[place + 1] == null ? [place] : []));
   }
 
-  function draw(target: HTMLElement): uPlot {
+  function draw(Plot: typeof uPlot, target: HTMLElement): uPlot {
     // A canvas knows neither variables nor `light-dark()`, so the browser is asked for the colour that it shows.
     const probe = target.appendChild(document.createElement("i"));
     const shown = (name: string) => ((probe.style.color = colour(name)), getComputedStyle(probe).color);
@@ -29,7 +36,7 @@
     probe.remove();
     const font = `12px ${getComputedStyle(target).fontFamily}`;
     const axis = { stroke: text, font, grid: { stroke: hair, width: 1 }, ticks: { show: false } };
-    return new uPlot(
+    return new Plot(
       {
         width,
         height: HEIGHT,
@@ -48,12 +55,12 @@
   }
 
   $effect(() => {
-    if (!place || width === 0) return;
-    plot ??= draw(place);
+    if (!Plot || !place || width === 0) return;
+    plot ??= draw(Plot, place);
     plot.setSize({ width, height: HEIGHT });
   });
   $effect(() => {
-    if (width) plot?.setData([time, ...lines.map(([, values]) => values)]);
+    if (Plot && width) plot?.setData([time, ...lines.map(([, values]) => values)]);
   });
   $effect(() => () => plot?.destroy());
 </script>
@@ -63,7 +70,11 @@
   {#if lines.length > 1}
     <p>{#each lines as [name], place (name)}<span><i class:second={place > 0}></i>{name}</span>{/each}</p>
   {/if}
-  <div bind:this={place} bind:clientWidth={width}></div>
+  {#if isMissing}
+    <p>The chart could not be loaded. Open this page again, on a host that answers.</p>
+  {:else}
+    <div bind:this={place} bind:clientWidth={width}></div>
+  {/if}
 </figure>
 
 <style>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { count, list, sentence, size, span, tick, when } from "./amounts";
+import { clock, count, list, sentence, size, span, tick, when } from "./amounts";
 
 test("amounts have at most three digits and the unit that people expect", () => {
   expect([0, 999, 1000, 60 * 1024 ** 3, 1023 * 1024 ** 2].map(size)).toEqual(["0 bytes", "999 bytes", "0.977 KiB", "60 GiB", "0.999 GiB"]);
@@ -17,4 +17,8 @@ test("a time says its day only if that is not today", () => {
 
 test("a message of the pool becomes a sentence, and a command stays as it can be typed", () => {
   expect(["the VM is off", "is it off?", "ev vm-start db01"].map(sentence)).toEqual(["The VM is off.", "Is it off?", "ev vm-start db01."]);
+});
+
+test("the clock has 24 hours, and two digits in each part", () => {
+  expect([new Date(2026, 0, 1, 0, 5, 9), new Date(2026, 0, 1, 23, 59, 0)].map((time) => clock(time.getTime()))).toEqual(["00:05:09", "23:59:00"]);
 });

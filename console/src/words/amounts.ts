@@ -54,28 +54,38 @@ export function share(done: number, total: number): number {
   return done / Math.max(1, total);
 }
 
-const CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
-const SHORT_CLOCK = new Intl.DateTimeFormat("en-GB", { timeStyle: "short" });
-const DAY = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
-const YEAR = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium" });
+/** A format is made when it is first used, because the start of `Intl` would delay the first page. */
+function dates(options: Intl.DateTimeFormatOptions): (time: Date | number) => string {
+  let format: Intl.DateTimeFormat | undefined;
+  return (time) => (format ??= new Intl.DateTimeFormat("en-GB", options)).format(time);
+}
+
+const day = dates({ day: "numeric", month: "short" });
+const dayAndYear = dates({ dateStyle: "medium" });
 
 /** `10:52:45` */
 export function clock(ms: number): string {
-  return CLOCK.format(ms);
+  const time = new Date(ms);
+  return [time.getHours(), time.getMinutes(), time.getSeconds()].map((part) => String(part).padStart(2, "0")).join(":");
+}
+
+/** `10:52` */
+function shortClock(ms: number): string {
+  return clock(ms).slice(0, 5);
 }
 
 /** `10:52` today, `3 Dec, 10:52` in this year, and otherwise `3 Dec 2025` */
 export function when(time: string | number, now: number): string {
   const then = new Date(time);
   const today = new Date(now);
-  if (then.toDateString() === today.toDateString()) return SHORT_CLOCK.format(then);
-  if (then.getFullYear() !== today.getFullYear()) return YEAR.format(then);
-  return `${DAY.format(then)}, ${SHORT_CLOCK.format(then)}`;
+  if (then.toDateString() === today.toDateString()) return shortClock(then.getTime());
+  if (then.getFullYear() !== today.getFullYear()) return dayAndYear(then);
+  return `${day(then)}, ${shortClock(then.getTime())}`;
 }
 
 /** Marks of an axis: `10:52`, or `3 Dec` where they are days apart. */
 export function tick(ms: number, apartMs: number): string {
-  return (apartMs < 86_400_000 ? SHORT_CLOCK : DAY).format(ms);
+  return apartMs < 86_400_000 ? shortClock(ms) : day(ms);
 }
 
 /** `45 MB/s` */
