@@ -42,7 +42,7 @@ async function eventMs(method, user, does, data) {
 }
 
 /** Loads the console in a new profile for a person who is signed in. The browser runs already: its own start is not a part of the load. */
-async function firstLoad() {
+async function firstLoad(slower) {
   const context = await newProfile(browser);
   const page = await context.newPage();
   const asked = [];
@@ -50,7 +50,7 @@ async function firstLoad() {
   const devtools = await context.newCDPSession(page);
   await devtools.send("Network.enable");
   await devtools.send("Network.emulateNetworkConditions", LAN);
-  await devtools.send("Emulation.setCPUThrottlingRate", { rate: SLOWER });
+  await devtools.send("Emulation.setCPUThrottlingRate", { rate: slower });
   await page.addInitScript((kept) => Object.entries(kept).forEach(([name, value]) => sessionStorage.setItem(name, value)), kept);
   await page.goto(address, { waitUntil: "commit" });
   const paintedAt = await page.evaluate(seen, "");
@@ -68,7 +68,7 @@ async function firstLoad() {
   await context.close();
   // Says which step is slow. A page that asks for the stream twice has given up the first answer.
   const steps = { text, program, asked: asked.map((at) => at - begun), overview: paintedAt - begun };
-  console.error(`milliseconds of a first load: ${JSON.stringify(steps, (_, value) => (typeof value === "number" ? Math.round(value) : value))}`);
+  console.error(`milliseconds of a first load at 1/${slower} of the processor's speed: ${JSON.stringify(steps, (_, value) => (typeof value === "number" ? Math.round(value) : value))}`);
   return { paintMs: paintedAt - begun, kb: bytes / 1024 };
 }
 
@@ -88,7 +88,9 @@ for (const finding of found) console.error(finding);
 await context.close();
 
 const loads = [];
-for (let load = 0; load < LOADS; load++) loads.push(await firstLoad());
+for (let load = 0; load < LOADS; load++) loads.push(await firstLoad(SLOWER));
+// For comparison only: it says whether the page is slow, or this machine.
+await firstLoad(1);
 await browser.close();
 
 console.log(

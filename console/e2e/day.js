@@ -11,6 +11,8 @@ import { Traffic } from "./traffic.js";
 const HOUR = 3_600;
 /** Seconds of the pool's time that pass between two frames of the page. With more of them, the page would be busy all the time and show nothing. */
 const AT_ONCE = 20;
+/** The page's memory is printed after this many hours. */
+const NOTED_EVERY = 4;
 /** How long each page is looked at for its longest task. */
 const LOOKED_AT_MS = 3_000;
 
@@ -68,8 +70,14 @@ async function longestTaskMs() {
 // In the first hour, the page fills all that it keeps.
 await passHour();
 const before = await memoryBytes();
-for (let hour = 1; hour < Number(hours); hour++) await passHour();
-const growth = ((await memoryBytes()) / before - 1) * 100;
+const sizes = [before];
+for (let hour = 2; hour <= Number(hours); hour++) {
+  await passHour();
+  if (hour % NOTED_EVERY === 0 || hour === Number(hours)) sizes.push(await memoryBytes());
+}
+// A leak grows all day. The code that the browser compiles grows only at first.
+console.error(`megabytes after the first hour, and every ${NOTED_EVERY} hours: ${sizes.map((bytes) => (bytes / 1e6).toFixed(1)).join(" ")}`);
+const growth = (sizes.at(-1) / before - 1) * 100;
 const longest = await longestTaskMs();
 
 for (const complaint of complaints) console.error(complaint);
