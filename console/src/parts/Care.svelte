@@ -15,8 +15,14 @@
   import Mark from "./Mark.svelte";
 
   const { vm }: { vm: Vm } = $props();
-  const TITLES = { compare: "Compare the disks", repair: "Which host is right?", "put-back": "Put replaced blocks back", revert: "Go back to an older state", delete: "Delete the VM" };
-  type What = keyof typeof TITLES;
+  const titles = $derived({
+    compare: `Compare the replicas of ${vm.name}?`,
+    repair: `Which host has the right data of ${vm.name}?`,
+    "put-back": `Put the replaced blocks of ${vm.name} back?`,
+    revert: `Take ${vm.name} back to an older state?`,
+    delete: `Delete ${vm.name}?`,
+  });
+  type What = keyof typeof titles;
 
   const store = connection.store;
   /** The address names the dialog, so that alerts and the search can lead to it. */
@@ -116,9 +122,10 @@
     {/if}
     <Button danger named off={offAdministrator || isDown} onclick={() => show("delete")}>Delete {vm.name}</Button>
   </div>
+  {#if isDown}<small>Before you {isMirrored ? "go back to an older state or delete it" : "delete it"}, shut {vm.name} down.</small>{/if}
 </section>
 {#if open && choices.length && !forbidden}
-  <Ask title="{TITLES[open]}: {vm.name}" {choices} mustType={open === "revert" || (open === "delete" && keptFor === 0) ? vm.name : ""} close={() => show("")} />
+  <Ask title={titles[open]} {choices} mustType={open === "revert" || (open === "delete" && keptFor === 0) ? vm.name : ""} close={() => show("")} />
 {/if}
 
 <style>
@@ -127,5 +134,10 @@
     flex-wrap: wrap;
     gap: 8px;
     margin-top: 10px;
+  }
+  small {
+    display: block;
+    margin-top: 8px;
+    overflow-wrap: anywhere;
   }
 </style>
