@@ -5,7 +5,7 @@ use ev_core::report::AmReport;
 
 use super::Am;
 
-const EMULATED: &str = "the guest is emulated (TCG) and slow, as this host gives it no KVM: enable virtualisation in the host's firmware, \
+const EMULATED: &str = "the guest is emulated (TCG) and slow, because KVM is missing. Enable virtualisation in the host's firmware, \
                         and load kvm_amd or kvm_intel";
 
 impl Am {
