@@ -2,6 +2,7 @@
 // The VM runs on h1, without protection. Its serial line shows what is typed.
 import assert from "node:assert/strict";
 import { statSync } from "node:fs";
+import { actsOn } from "./acts.js";
 import { findingsInState } from "./axe.js";
 import { accept, open, signIn } from "./browser.js";
 import { done, ev, within } from "./lab.js";
@@ -21,16 +22,7 @@ await watcher.getByLabel("Name").waitFor();
 await look(watcher, "signing in");
 await signIn(watcher, "anna");
 
-const dialog = page.getByRole("dialog");
-const click = (name, place = page) => place.getByRole("button", { name, exact: true }).click();
-
-/** Chooses an action in the open dialog, and closes the dialog if it stays open with notes. */
-async function confirm(name) {
-  await click(name, dialog);
-  await page.waitForFunction(() => !document.querySelector("dialog[open]") || [...document.querySelectorAll("dialog[open] button")].some((one) => one.textContent === "Close"));
-  await page.keyboard.press("Escape");
-  await dialog.waitFor({ state: "hidden" });
-}
+const { dialog, click, confirm } = actsOn(page);
 
 async function chooseLevel(level, action) {
   await page.goto(`${address}/#/vms/${vm}/protect`);

@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
 
 use ev_api::user::UserInvited;
+use ev_lab::PowerState;
 
 use crate::guests::programs;
 use crate::lab::TestLab;
@@ -18,7 +19,8 @@ const REQUEST: &str = "lab: ";
 /// # Panics
 /// If the script fails.
 pub fn use_console(lab: &TestLab, machine: &str, pool: Pool<'_>, user: &str, script: &str, argument: &str) {
-    let invited: UserInvited = pool.json("h1", &["user-add", user, "--role", "administrator"]);
+    let host = if matches!(lab.power("h1"), Ok(PowerState::On)) { "h1" } else { "h2" };
+    let invited: UserInvited = pool.json(host, &["user-add", user, "--role", "administrator"]);
     let link = invited.link.expect("a host of this version knows the console's address");
     let (address, secret) = link.split_once("/#/invitation/").expect("the console's page for invitations");
     let mut node = lab.command(machine, "node").expect("the machine is switched on");

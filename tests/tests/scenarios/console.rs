@@ -1,15 +1,27 @@
 //! People use the console in Chromium, and a guest's serial line in a terminal.
 
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
 use ev_api::audit::AuditView;
+use ev_api::licence::{Licence, TEST_KEY};
 use ev_api::pool::PoolView;
 use ev_api::user::UserInvited;
+use ev_lab::Network;
 use ev_tests::{Installer, Pool, System, TestLab, TinyGuest, TinyImage, eventually, in_client, use_console};
 
 const LIMIT: Duration = Duration::from_secs(60);
+
+/// The file on this host that holds the first disk of a VM.
+fn replica(lab: &TestLab, host: &str, vm: &str) -> PathBuf {
+    let uuid = Pool::of(lab).vm(host, vm).uuid;
+    let node = lab.plan().node(host).expect("a host of the lab");
+    lab.plan().state_dir(node).join(format!("vms/{uuid}/disk-0.raw"))
+}
 
 #[test]
 fn the_page_continues_when_the_host_that_served_it_dies_and_says_when_it_is_old() {
@@ -87,6 +99,51 @@ fn a_person_protects_snapshots_exports_and_moves_a_vm_and_its_consoles_follow_it
     pool.ok("h1", &["vm-start", "till"]);
     in_client(&lab, || eventually("the guest to answer", LIMIT, || TinyGuest::connect(TinyImage::ADDRESS).map(drop)));
     use_console(&lab, "q1", pool, "anna", "operations.js", "till");
+}
+
+#[test]
+fn a_person_repairs_a_disk_from_the_wrong_host_and_gets_the_right_blocks_back() {
+    const RIGHT: [u8; 4096] = [0x5a; 4096];
+    const OFFSET: u64 = 20 << 20;
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    pool.ok("h1", &["vm-create", "till", "--disk", "64M"]);
+    pool.ok("h1", &["vm-protect", "till", "--level", "2", "--wait"]);
+    let open = |host| fs::File::options().read(true).write(true).open(replica(&lab, host, "till")).expect("it exists");
+    open("h2").write_all_at(&RIGHT, OFFSET).expect("it is written");
+    use_console(&lab, "q1", pool, "anna", "repair.js", "till");
+    for host in ["h1", "h2"] {
+        let mut block = [0; RIGHT.len()];
+        open(host).read_exact_at(&mut block, OFFSET).expect("it is read");
+        assert!(block == RIGHT, "{host} has the wrong block");
+    }
+}
+
+#[test]
+fn an_upload_continues_after_the_page_was_loaded_again_and_after_its_host_was_cut_off() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::of_hosts(&lab);
+    // No two places have the same content, so a part that is missing or sent twice shows.
+    let image: Vec<u8> = (0..8_u32 << 20).flat_map(u32::to_le_bytes).collect();
+    let file = lab.plan().dir.join("till.raw");
+    fs::write(&file, &image).expect("the lab's folder can be written");
+    use_console(&lab, "q1", pool, "anna", "upload.js", &file.display().to_string());
+    let host = &pool.vm("h1", "till").hosts[0];
+    let disk = eventually("the disk", LIMIT, || fs::read(replica(&lab, host, "till")));
+    assert!(disk == image, "the disk is not the image");
+}
+
+#[test]
+fn a_person_changes_the_votes_of_a_pool_enters_a_licence_and_gets_the_file_for_a_supporter() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::of_hosts(&lab);
+    let server = lab.plan().node("q1").expect("a machine of the lab");
+    let address = server.address(Network::Management).expect("it is on this network");
+    let config = lab.plan().config_path(server);
+    let licence = Licence::signed("Example Ltd", "2030-12-31".parse().expect("a date"), TEST_KEY).expect("a key");
+    let file = lab.plan().dir.join("licence.json");
+    fs::write(&file, serde_json::json!(licence).to_string()).expect("the lab's folder can be written");
+    use_console(&lab, "h2", pool, "anna", "machines.js", &format!("{address} {} {}", config.display(), file.display()));
 }
 
 #[test]

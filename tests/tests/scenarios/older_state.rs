@@ -5,7 +5,7 @@ use std::time::Duration;
 use ev_api::event::AlertView;
 use ev_api::pool::PoolView;
 use ev_api::vm::{DiskView, PowerState};
-use ev_tests::{Pool, Protected, TestLab, TinyImage, eventually};
+use ev_tests::{Pool, Protected, TestLab, TinyImage, eventually, use_console};
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// Parts of the disk in MiB: one that is written before and after, one that makes the copy take its time.
@@ -35,14 +35,13 @@ fn wait_for_another_master(pool: &Pool<'_>) {
     });
 }
 
-#[test]
-fn the_state_before_a_copy_is_had_back_when_the_good_host_is_lost() {
-    let lab = TestLab::up(2, 1);
-    let pool = Pool::create(&lab);
+/// A VM whose newest disks were on h1, which has died while it copied them to h2.
+fn stranded(lab: &TestLab) -> Protected<'_> {
+    let pool = Pool::create(lab);
     pool.ok("h1", &TinyImage::find().create_arguments("tiny", "1G", TinyImage::ADDRESS));
     pool.ok("h1", &["vm-protect", "tiny", "--level", "2", "--wait"]);
     pool.ok("h1", &["vm-start", "tiny"]);
-    let protected = Protected { lab: &lab, pool, vm: "tiny" };
+    let protected = Protected { lab, pool, vm: "tiny" };
     protected.boot_id();
     protected.fill(REWRITTEN.0, REWRITTEN.1, 7);
     protected.in_sync("h1");
@@ -60,6 +59,23 @@ fn the_state_before_a_copy_is_had_back_when_the_good_host_is_lost() {
         let stranded = |alert: &AlertView| alert.object == "tiny" && alert.action.contains("ev vm-revert");
         if alerts.iter().any(stranded) { Ok(()) } else { Err(format!("{alerts:?}")) }
     });
+    protected
+}
+
+#[test]
+fn a_person_goes_back_to_the_older_state_in_the_console() {
+    let lab = TestLab::up(2, 1);
+    let protected = stranded(&lab);
+    use_console(&lab, "q1", protected.pool, "anna", "older-state.js", protected.vm);
+    protected.boot_id();
+    protected.check(REWRITTEN.0, REWRITTEN.1, 7);
+}
+
+#[test]
+fn the_state_before_a_copy_is_had_back_when_the_good_host_is_lost() {
+    let lab = TestLab::up(2, 1);
+    let protected = stranded(&lab);
+    let pool = protected.pool;
     let refused = |arguments: &[&str], why: &str| {
         let failure = pool.ev("h2", arguments).expect_err("it is refused");
         assert!(failure.message.contains(why), "{failure}");
