@@ -19,7 +19,7 @@
 {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
 {#if items}
   <Scroll label={label}>
-    <table>
+    <table class:acts={headings.at(-1) === ""}>
       <thead><tr>{#each headings as heading, place (place)}<th>{#if heading}{heading}{:else}<span class="unseen">Actions</span>{/if}</th>{/each}</tr></thead>
       <tbody>
         {#each items as item, place (place)}{@render row(item)}{:else}<tr><td class="empty" colspan={headings.length}>{empty}</td></tr>{/each}
@@ -31,10 +31,11 @@
 {/if}
 
 <style>
-  table :global(td) {
-    overflow-wrap: anywhere;
+  /* Only a word that is longer than this is broken. */
+  table :global(td:not(.empty)) {
+    max-width: 28ch;
   }
-  table :global(td:last-child:not(.empty)) {
+  .acts :global(td:last-child:not(.empty)) {
     text-align: right;
   }
   table :global(tbody th) {

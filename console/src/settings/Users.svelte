@@ -85,7 +85,7 @@
       <td>{user.roles.map(roleWords).join(", ")}</td>
       <td>{user.has_password ? "set" : user.invited_until ? `invited until ${when(user.invited_until, store.time)}` : "none"}</td>
       <td>{user.has_second_factor ? "yes" : "no"}</td>
-      <td>{user.sessions.map((session) => session.from).join(", ")}</td>
+      <td>{[...new Set(user.sessions.map((session) => session.from))].join(", ")}</td>
       <td>
         <Button {off} onclick={() => (changed = { name: user.name, roles: toFields(user.roles) })}>Change role</Button>
         <Button {off} onclick={() => (asks = { user, what: "invite" })}>New password</Button>
