@@ -48,7 +48,7 @@
     <thead>
       <tr>
         <td></td>
-        <th class="active" scope="col">{first} <span>{vm.active ? "runs it" : "has its disks"}</span></th>
+        <th class="active" scope="col">{first} <span>{vm.active && vm.power !== "off" ? "runs it" : "has its disks"}</span></th>
         {#if second}<td></td><th class="standby" scope="col">{second} <span>{vm.standby === second ? "stands by" : "has a copy"}</span></th>{/if}
       </tr>
     </thead>
