@@ -12,6 +12,7 @@
   import type { VmCreate } from "../api/types";
   import { protect } from "../api/vms";
   import { connection } from "../live/connection.svelte";
+  import { said } from "../live/said";
   import CdFields from "../parts/CdFields.svelte";
   import DiskPlaces from "../parts/DiskPlaces.svelte";
   import Form from "../parts/Form.svelte";
@@ -19,7 +20,7 @@
   import Sending from "../parts/Sending.svelte";
   import { lacks } from "../rights";
   import { router, to } from "../router.svelte";
-  import { bytesOfGib, sentence } from "../words/amounts";
+  import { bytesOfGib } from "../words/amounts";
   import { LEVELS } from "../words/levels";
 
   const DRAFT = "evenkeel.new-vm";
@@ -114,7 +115,7 @@
 {#if made}
   <section class="panel" role="status">
     <h2>{made.name} was created</h2>
-    {#each made.notes as note (note)}<p>{sentence(note)}</p>{/each}
+    {#each made.notes as note (note)}<p>{said(note)}</p>{/each}
     <p><a class="button first named" href={made.next}>Go to {made.name}</a></p>
   </section>
 {:else}

@@ -5,8 +5,9 @@
   import { Attempt } from "../api/attempt.svelte";
   import { api, ask } from "../api/client";
   import type { MaintenanceBegin, MaintenancePlan, MaintenancePurpose } from "../api/types";
+  import { said } from "../live/said";
   import { hindrance } from "../rights";
-  import { count, list, sentence } from "../words/amounts";
+  import { count, list } from "../words/amounts";
   import { leaveCommand, PURPOSES, WAYS, type Decisions } from "../words/maintenance";
   import Dialog from "./Dialog.svelte";
   import Mark from "./Mark.svelte";
@@ -47,7 +48,7 @@
       {#each plan.vms as vm (vm.vm)}
         <li><Mark kind={WAYS[vm.way]} /> <span><b>{vm.name}</b> {vm.text}{#if vm.could_move}<br /><small>It could move {vm.could_move}.</small>{/if}</span></li>
       {/each}
-      {#each plan.obstacles as obstacle (obstacle)}<li><Mark kind="bad" /> <span>{sentence(obstacle)}</span></li>{/each}
+      {#each plan.obstacles as obstacle (obstacle)}<li><Mark kind="bad" /> <span>{said(obstacle)}</span></li>{/each}
     </ul>
     <p>Then {host} {PURPOSES[purpose].then}.</p>
     {#if plan.depend_on.length}<p>Until it is back and in sync, protected VMs depend on {list(plan.depend_on)} alone.</p>{/if}

@@ -1,7 +1,7 @@
 <!-- Why something was not done, and what to do about it: the pool's own words. -->
 <script lang="ts">
   import type { ApiError } from "../api/types";
-  import { sentence } from "../words/amounts";
+  import { said } from "../live/said";
   import Mark from "./Mark.svelte";
 
   const { problem }: { problem: ApiError } = $props();
@@ -9,7 +9,7 @@
 
 <div role="alert">
   <Mark kind="bad" />
-  <p><b>{sentence(problem.message)}</b> {problem.hint ? sentence(problem.hint) : ""}</p>
+  <p><b>{said(problem.message)}</b> {problem.hint ? said(problem.hint) : ""}</p>
 </div>
 
 <style>

@@ -94,7 +94,7 @@
     {#if isBegun}
       <ul aria-live="polite">
         {#each lines as { vm, attempt } (vm.uuid)}
-          {@const outcome = outcomeOf(attempt, store.jobs)}
+          {@const outcome = outcomeOf(attempt, store.jobs, [vm.name, ...vm.hosts])}
           <li><Mark kind={outcome.kind} /> <b>{vm.name}</b>: {outcome.words}</li>
         {/each}
       </ul>

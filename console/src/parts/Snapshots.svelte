@@ -5,9 +5,10 @@
   import type { Done, Snapshot, Vm } from "../api/types";
   import { takeSnapshot } from "../api/vms";
   import { connection } from "../live/connection.svelte";
+  import { said } from "../live/said";
   import { hindrance, lacks } from "../rights";
   import { session } from "../session.svelte";
-  import { sentence, size, when } from "../words/amounts";
+  import { size, when } from "../words/amounts";
   import { quoted } from "../words/quoted";
   import { copies, noClone, noRevert } from "../words/snapshots";
   import Ask from "./Ask.svelte";
@@ -104,7 +105,7 @@
     <Dialog title="Make a new VM from {snapshot.name}" isDone={made !== null} close={() => (chosen = null)}>
       {#if made}
         <p role="status">Evenkeel is making {newVm}. When its disks are copied, it is in the list of VMs, shut down.</p>
-        {#each made.notes as note (note)}<p>{sentence(note)}</p>{/each}
+        {#each made.notes as note (note)}<p>{said(note)}</p>{/each}
       {:else}
         <Form button="Make the VM" send={() => clone(snapshot)}>
           <label>Name of the new VM <input required maxlength="63" bind:value={newVm} /></label>

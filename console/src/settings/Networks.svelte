@@ -3,6 +3,7 @@
   import { api, ask } from "../api/client";
   import type { Network } from "../api/types";
   import { connection } from "../live/connection.svelte";
+  import { said } from "../live/said";
   import Ask from "../parts/Ask.svelte";
   import Button from "../parts/Button.svelte";
   import Dialog from "../parts/Dialog.svelte";
@@ -10,7 +11,6 @@
   import Mark from "../parts/Mark.svelte";
   import Scroll from "../parts/Scroll.svelte";
   import { hindrance, lacks } from "../rights";
-  import { sentence } from "../words/amounts";
   import { quoted } from "../words/quoted";
   import { changedSettings, connection as ofHost, fromFields, NEW, toFields, type NetworkFields } from "./networks";
   import UplinkFields from "./UplinkFields.svelte";
@@ -58,7 +58,7 @@
           <td>
             {#each network.hosts as host (host.host)}
               {@const { kind, text } = ofHost(host)}
-              <div><Mark {kind} size={13} /> {host.host}: {text} {#if host.trouble}<small>{sentence(host.trouble)}</small>{/if}</div>
+              <div><Mark {kind} size={13} /> {host.host}: {text} {#if host.trouble}<small>{said(host.trouble)}</small>{/if}</div>
             {/each}
           </td>
           <!-- A pool master of an earlier version does not send the settings. -->

@@ -5,12 +5,12 @@
   import { Attempt } from "../api/attempt.svelte";
   import { api, ask, Refusal } from "../api/client";
   import type { ApiError, Diagnostics, Licence } from "../api/types";
+  import { said } from "../live/said";
   import Button from "../parts/Button.svelte";
   import Form from "../parts/Form.svelte";
   import Problem from "../parts/Problem.svelte";
   import { lacks } from "../rights";
   import { save } from "../save";
-  import { sentence } from "../words/amounts";
   import { collect, joined, type Part } from "./support";
 
   const DAY_S = 86_400;
@@ -41,7 +41,7 @@
     } catch (error) {
       // The password has to be given again: that concerns all members.
       if (!(error instanceof Refusal) || error.error.error === "unauthorized") throw error;
-      return sentence(error.message);
+      return said(error.message);
     }
   }
   async function enter() {

@@ -16,9 +16,13 @@ test("a time says its day only if that is not today", () => {
 });
 
 test("a message of the pool becomes a sentence, and a command stays as it can be typed", () => {
-  expect(["the VM is off", "is it off?", "ev vm-start db01"].map(sentence)).toEqual(["The VM is off.", "Is it off?", "ev vm-start db01."]);
+  expect(["the VM is off", "is it off?", "ev vm-start db01"].map((text) => sentence(text))).toEqual(["The VM is off.", "Is it off?", "ev vm-start db01."]);
 });
 
 test("the clock has 24 hours, and two digits in each part", () => {
   expect([new Date(2026, 0, 1, 0, 5, 9), new Date(2026, 0, 1, 23, 59, 0)].map((time) => clock(time.getTime()))).toEqual(["00:05:09", "23:59:00"]);
+});
+
+test("a name at the beginning of a sentence keeps its spelling", () => {
+  expect(["h1 is down", "till: it is off", "tills are off"].map((text) => sentence(text, ["h1", "till"]))).toEqual(["h1 is down.", "till: it is off.", "Tills are off."]);
 });

@@ -44,9 +44,10 @@ export function capital(text: string): string {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
-/** A message of the pool as a whole sentence. Commands stay as they are. */
-export function sentence(text: string): string {
-  return (/^(ev|ev-quorumd) /.test(text) ? text : capital(text)) + (/[.!?…]$/.test(text) ? "" : ".");
+/** A message of the pool as a whole sentence. Commands and these names stay as they are. */
+export function sentence(text: string, names: readonly string[] = []): string {
+  const [first = ""] = text.split(/[ :,']/, 1);
+  return (["ev", "ev-quorumd", ...names].includes(first) ? text : capital(text)) + (/[.!?…]$/.test(text) ? "" : ".");
 }
 
 /** The part that is done, from 0 to 1. */
