@@ -8,7 +8,7 @@
 //!
 //! Functions here know the folder by the path that the replica has, or would have, in it ([`crate::DiskSpec::home`]).
 //!
-//! The disk's thread begins a copy when its engine marks the snapshot. A thread of its own ([`fill`]) then saves piece after piece, while the guest
+//! The disk's thread begins a copy when its engine marks the snapshot. A thread of its own (`fill`) then saves piece after piece, while the guest
 //! continues to write. The Availability Manager moves the copies of all disks to their place together, once all of them are saved and flushed.
 //!
 //! ```text
