@@ -68,6 +68,9 @@ await click("Check again");
 await chooseLevel(2, "Protect at Level 2");
 await page.getByText("As protected as its level promises").waitFor();
 
+console.log("its chart is drawn");
+await page.locator("figure canvas").first().waitFor();
+
 console.log("taking a snapshot, and saving it as a file");
 await page.goto(`${address}/#/vms/${vm}/snapshots`);
 await page.getByLabel("Name").fill("monday");
