@@ -11,7 +11,7 @@ import { Traffic } from "./traffic.js";
 const HOUR = 3_600;
 /** Seconds of the pool's time that pass between two frames of the page. With more of them, the page would be busy all the time and show nothing. */
 const AT_ONCE = 20;
-/** The page's memory is printed after this many hours. */
+/** The page's memory is printed at this interval, in hours. */
 const NOTED_EVERY = 4;
 /** How long each page is looked at for its longest task. */
 const LOOKED_AT_MS = 3_000;

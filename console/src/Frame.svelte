@@ -37,7 +37,7 @@
     document.title = `${name} · ${store.pool?.name ?? "Availability Center"}`;
   });
 
-  // The screens of guests and the charts must open after the host has died that these files come from. The page itself comes first.
+  // The host that served this page can die. So the libraries for screens and charts are loaded in advance, but after the page itself.
   const hasPool = $derived(store.pool !== null);
   $effect(() => {
     if (!hasPool) return;

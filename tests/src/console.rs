@@ -19,6 +19,7 @@ const REQUEST: &str = "lab: ";
 /// # Panics
 /// If the script fails.
 pub fn use_console(lab: &TestLab, machine: &str, pool: Pool<'_>, user: &str, script: &str, argument: &str) {
+    // Some scenarios have killed h1 before the person comes.
     let host = if matches!(lab.power("h1"), Ok(PowerState::On)) { "h1" } else { "h2" };
     let invited: UserInvited = pool.json(host, &["user-add", user, "--role", "administrator"]);
     let link = invited.link.expect("a host of this version knows the console's address");

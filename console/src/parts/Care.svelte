@@ -122,7 +122,7 @@
     {/if}
     <Button danger named off={offAdministrator || isDown} onclick={() => show("delete")}>Delete {vm.name}</Button>
   </div>
-  {#if isDown}<small>Before you {isMirrored ? "go back to an older state or delete it" : "delete it"}, shut {vm.name} down.</small>{/if}
+  {#if isDown}<small>Shut {vm.name} down before you delete it{isMirrored ? ", or take it back to an older state" : ""}.</small>{/if}
 </section>
 {#if open && choices.length && !forbidden}
   <Ask title={titles[open]} {choices} mustType={open === "revert" || (open === "delete" && keptFor === 0) ? vm.name : ""} close={() => show("")} />
