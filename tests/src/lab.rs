@@ -19,8 +19,6 @@ use crate::wait::eventually;
 const LABS: &str = "/var/tmp/ev-lab";
 /// Names another QEMU for the hosts than the installed one.
 const QEMU_VARIABLE: &str = "EV_TEST_QEMU";
-/// Names the folder that the packages of QEMU 10.0 were unpacked in; `cargo xtask test` sets it.
-const QEMU_10_VARIABLE: &str = "EVENKEEL_QEMU_10";
 /// Names a folder in which every lab leaves the whole logs of its machines, one folder a lab.
 const LOGS_VARIABLE: &str = "EV_TEST_LOGS";
 /// Most lines of each daemon's log that a failed test shows.
@@ -46,19 +44,14 @@ impl TestLab {
         Self::with(hosts, quorum_servers, Some(programs()), std::env::var_os(QEMU_VARIABLE).map(PathBuf::from), None)
     }
 
-    /// The same with QEMU 10.0 on the hosts; `None` on a machine that has none, and says so.
+    /// The same with QEMU 10.0 on the hosts.
     ///
     /// # Panics
-    /// If the lab does not come up, or the named folder has no QEMU.
-    pub fn up_with_qemu_10(hosts: u8, quorum_servers: u8) -> Option<Self> {
-        let Some(root) = std::env::var_os(QEMU_10_VARIABLE).map(PathBuf::from) else {
-            eprintln!("{QEMU_10_VARIABLE} is not set: nothing was tried with QEMU 10.0");
-            return None;
-        };
-        let program = root.join("usr/bin/qemu-system-x86_64");
-        assert!(program.exists(), "{QEMU_10_VARIABLE} is set, but {} does not exist", program.display());
-        let data = root.join("usr/share/qemu");
-        Some(Self::with(hosts, quorum_servers, Some(programs()), Some(program), Some(data)))
+    /// If the lab does not come up, or QEMU 10.0 is missing.
+    pub fn up_with_qemu_10(hosts: u8, quorum_servers: u8) -> Self {
+        let root = ev_testkit::qemu_10();
+        let (program, data) = (root.join("usr/bin/qemu-system-x86_64"), root.join("usr/share/qemu"));
+        Self::with(hosts, quorum_servers, Some(programs()), Some(program), Some(data))
     }
 
     /// Hosts without daemons.

@@ -22,17 +22,11 @@ pub fn program() -> PathBuf {
     folder().join("qemu-system-x86_64")
 }
 
-/// The folder that its packages were unpacked in, if they were.
-pub fn root() -> Option<PathBuf> {
-    let root = folder().join("root");
-    root.join("usr/bin/qemu-system-x86_64").exists().then_some(root)
-}
-
 fn folder() -> PathBuf {
     target().join("qemu-10.0")
 }
 
-/// Unpacks it if it is not there. A machine that has no Debian package source goes without, and is told so.
+/// Unpacks it if it is not there.
 pub fn ensure() -> Result<()> {
     // An earlier version of this program did not unpack `qemu-img`.
     if program().exists() && folder().join("root/usr/bin/qemu-img").exists() {
@@ -42,10 +36,9 @@ pub fn ensure() -> Result<()> {
 }
 
 fn unpack() -> Result<()> {
-    let Some(source) = debian_source()? else {
-        eprintln!("found no Debian package source on this machine: tests of the second QEMU are left out");
-        return Ok(());
-    };
+    let source = debian_source()?.context(
+        "the tests need QEMU 10.0 from Debian 12's backports: add a package source for bookworm in /etc/apt",
+    )?;
     let fresh = folder().with_extension("new");
     if fresh.exists() {
         fs::remove_dir_all(&fresh)?;

@@ -1,5 +1,4 @@
-//! Tests that import harmful images with the real `qemu-img`: the installed one, and that of QEMU 10.0 if
-//! `EVENKEEL_QEMU_10` names it.
+//! Tests that import harmful images with the real `qemu-img`: the installed one, and that of QEMU 10.0.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
@@ -18,10 +17,7 @@ const GIB: u64 = 1 << 30;
 const MIB: u64 = 1 << 20;
 
 fn tools() -> Vec<ImageTool> {
-    let mut tools = vec![ImageTool::installed(USER)];
-    let unpacked = std::env::var_os("EVENKEEL_QEMU_10").map(|root| PathBuf::from(root).join("usr/bin/qemu-img"));
-    tools.extend(unpacked.filter(|program| program.exists()).map(|program| ImageTool { program, user: USER }));
-    tools
+    vec![ImageTool::installed(USER), ImageTool { program: ev_testkit::qemu_10().join("usr/bin/qemu-img"), user: USER }]
 }
 
 fn run(program: &str, arguments: &[&str]) {
@@ -61,29 +57,19 @@ fn empty(path: PathBuf, bytes: u64) -> PathBuf {
 
 /// Runs a test once more with a disk of its own: a `tmpfs` of 600 MiB in another mount namespace. In that second run,
 /// this returns the disk's folder. In the first run, it returns `None` when the second run has passed.
-fn disk_of_600_mib(test: &str) -> Option<PathBuf> {
-    const DISK: &str = "EVENKEEL_TEST_DISK";
-    if let Some(disk) = std::env::var_os(DISK) {
-        return Some(PathBuf::from(disk));
+fn disk_of_600_mib() -> Option<PathBuf> {
+    if ev_testkit::is_second_run() {
+        return Some(std::env::current_dir().unwrap());
     }
     let folder = tempfile::tempdir().unwrap();
-    let script = format!("mount -t tmpfs -o size=600m none \"${DISK}\" && exec \"$0\" --exact {test} --nocapture");
-    let output = Command::new("unshare")
-        .args(["--mount", "sh", "-c", &script])
-        .arg(std::env::current_exe().unwrap())
-        .env(DISK, folder.path())
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+    ev_testkit::run_again(folder.path(), "mount -t tmpfs -o size=600m none \"$PWD\"; cd \"$PWD\"; exec \"$@\"");
     None
 }
 
 /// `cp --sparse=always` makes the image this small, because it leaves out all zeroes.
 #[tokio::test]
 async fn a_disk_of_64_tib_in_a_few_kilobytes_is_refused_before_anything_is_written() {
-    let test = "a_disk_of_64_tib_in_a_few_kilobytes_is_refused_before_anything_is_written";
-    let Some(disk) = disk_of_600_mib(test) else { return };
+    let Some(disk) = disk_of_600_mib() else { return };
     let (made, image, target) = (disk.join("made.qcow2"), disk.join("image.qcow2"), disk.join("copy.raw"));
     let (made, copied) = (made.to_str().unwrap(), image.to_str().unwrap());
     run("qemu-img", &["create", "-q", "-f", "qcow2", "-o", "cluster_size=2M", made, "64T"]);
@@ -100,8 +86,7 @@ async fn a_disk_of_64_tib_in_a_few_kilobytes_is_refused_before_anything_is_writt
 
 #[tokio::test]
 async fn an_image_that_unpacks_to_more_than_the_disk_has_is_refused_before_it_is_copied() {
-    let test = "an_image_that_unpacks_to_more_than_the_disk_has_is_refused_before_it_is_copied";
-    let Some(disk) = disk_of_600_mib(test) else { return };
+    let Some(disk) = disk_of_600_mib() else { return };
     let image = disk.join("bomb.qcow2");
     bomb(&image, 512 * GIB);
     assert!(fs::metadata(&image).unwrap().len() < 20 * MIB);
@@ -120,7 +105,7 @@ async fn an_image_that_unpacks_to_more_than_the_disk_has_is_refused_before_it_is
 
 #[tokio::test]
 async fn a_copy_is_stopped_when_something_else_fills_the_disk() {
-    let Some(disk) = disk_of_600_mib("a_copy_is_stopped_when_something_else_fills_the_disk") else { return };
+    let Some(disk) = disk_of_600_mib() else { return };
     let image = disk.join("image.qcow2");
     bomb(&image, 400 * MIB);
     let tool = ImageTool::installed(USER);

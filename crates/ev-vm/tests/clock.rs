@@ -5,8 +5,6 @@
 #[path = "../../ev-ramtrack/src/clock.rs"]
 mod preloaded;
 
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ev_vm::checkpoint::{Capture, Checkpoint, Standby};
@@ -15,7 +13,7 @@ use preloaded::Clock;
 
 use crate::support::checkpoints::taken;
 use crate::support::tracked::{apply, copy_all, machines, tracked};
-use crate::support::{Ending, Folders, assemble, tcg};
+use crate::support::{Ending, Folders, assemble, tcg, with_kvm};
 
 const MS: u64 = 1_000_000;
 
@@ -160,28 +158,9 @@ async fn an_emulated_guests_clock_is_late_by_its_pauses_which_is_measured() {
     }
 }
 
-/// The mark that the test runs with a `/dev/kvm` that QEMU's user may open.
-const WITH_KVM: &str = "EVENKEEL_TEST_WITH_KVM";
-
 #[test]
 fn a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers() {
-    const NAME: &str = "clock::a_guest_under_kvm_keeps_time_over_checkpoints_and_takeovers";
-    if !Path::new("/dev/kvm").exists() {
-        eprintln!("not tried: this machine has no /dev/kvm");
-        return;
-    }
-    if std::env::var_os(WITH_KVM).is_none() {
-        let open = "mount -t tmpfs none /mnt && cp -a /dev/kvm /mnt/kvm && chmod 0666 /mnt/kvm && mount --bind /mnt/kvm /dev/kvm \
-                    && exec \"$0\" --exact \"$1\" --nocapture";
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-c", open]).arg(std::env::current_exe().unwrap()).arg(NAME).env(WITH_KVM, "1");
-        let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && said.contains("1 passed"), "{said}");
-        eprint!("{said}");
-        return;
-    }
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
+    with_kvm(async {
         for (mut qemu, machine) in machines() {
             // Firmware of our own, found before the usual one: not every machine's KVM runs more than real mode.
             let firmware = Folders::new();

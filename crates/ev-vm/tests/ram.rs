@@ -2,7 +2,6 @@
 //! whoever wrote it: the emulator, a processor under KVM, or QEMU's own devices.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ev_vm::ram::{PAGE_BYTES, PageNumber, PartlyDone, RamTracker, Staging, TrackError, Writes, try_tracking};
@@ -11,7 +10,7 @@ use serde_json::json;
 use tokio::time::{sleep, timeout};
 
 use crate::support::tracked::{Image, library, machines, running_tiny, said, tiny, tracked, until_said};
-use crate::support::{DISK_BYTES, DiskServer, Ending, Folders, USER, assemble, patience, tcg, until};
+use crate::support::{DISK_BYTES, DiskServer, Ending, Folders, USER, assemble, patience, tcg, until, with_kvm};
 
 /// Looks at the whole memory, each after some passes while the guest ran on.
 const LOOKS: u32 = 25;
@@ -123,29 +122,9 @@ async fn no_page_that_a_device_writes_is_missed() {
     }
 }
 
-/// The mark that the test runs with a `/dev/kvm` that QEMU's user may open.
-const WITH_KVM: &str = "EVENKEEL_TEST_WITH_KVM";
-
-/// Runs one of this program's tests again in a mount namespace of its own, prepared by a line of shell.
-fn again(test: &str, mark: &str, prepare: &str) {
-    let script = format!("mount -t tmpfs none /mnt && {prepare} && exec \"$0\" --exact \"$1\" --nocapture");
-    let program = std::env::current_exe().unwrap();
-    let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", &script]).arg(program).arg(test).env(mark, "1");
-    assert!(command.status().unwrap().success(), "{test} failed in its own namespace; its output is above");
-}
-
 #[test]
 fn no_page_that_two_processors_under_kvm_write_is_missed() {
-    if !Path::new("/dev/kvm").exists() {
-        eprintln!("not tried: this machine has no /dev/kvm");
-        return;
-    }
-    if std::env::var_os(WITH_KVM).is_none() {
-        let open = "cp -a /dev/kvm /mnt/kvm && chmod 0666 /mnt/kvm && mount --bind /mnt/kvm /dev/kvm";
-        return again("no_page_that_two_processors_under_kvm_write_is_missed", WITH_KVM, open);
-    }
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
+    with_kvm(async {
         for (qemu, machine) in machines() {
             under_kvm(qemu, machine).await;
         }
@@ -249,14 +228,10 @@ async fn a_library_that_does_not_load_leaves_qemu_running_and_is_told() {
     }
 }
 
-/// The mark that the test runs where `/dev/userfaultfd` is something else.
-const WITHOUT_DEVICE: &str = "EVENKEEL_TEST_WITHOUT_USERFAULTFD";
-
 #[test]
 fn a_kernel_that_does_not_track_is_told_and_qemu_runs() {
-    if std::env::var_os(WITHOUT_DEVICE).is_none() {
-        let hide = "mount --bind /dev/null /dev/userfaultfd";
-        return again("a_kernel_that_does_not_track_is_told_and_qemu_runs", WITHOUT_DEVICE, hide);
+    if !ev_testkit::is_second_run() {
+        return ev_testkit::run_again(Path::new("/"), "mount --bind /dev/null /dev/userfaultfd; exec \"$@\"");
     }
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         for (qemu, machine) in machines() {

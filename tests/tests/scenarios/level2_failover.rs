@@ -11,7 +11,7 @@ fn a_guest_survives_the_death_of_either_host_with_all_that_was_acknowledged() {
 
 #[test]
 fn a_guest_of_qemu_10_survives_the_death_of_either_host() {
-    let Some(lab) = TestLab::up_with_qemu_10(2, 1) else { return };
+    let lab = TestLab::up_with_qemu_10(2, 1);
     let pool = either_host_dies(&lab);
     let hosts: Vec<HostView> = pool.json("h1", &["host-list"]);
     assert!(hosts.iter().all(|host| host.qemu_version.starts_with("10.")), "{hosts:?}");

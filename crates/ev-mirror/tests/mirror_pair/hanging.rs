@@ -14,9 +14,6 @@ use super::client::Client;
 use super::pair::{A, B, Pair, wait_timeout};
 use super::{MIB, SIZE_BYTES, pattern};
 
-/// Names the folder of the file system, for the second run of a test.
-const STORAGE: &str = "EVENKEEL_STORAGE_THAT_HANGS";
-
 /// Storage that takes longer than this for an operation counts as hanging. Storage that is only busy answers sooner.
 fn storage_timeout() -> Duration {
     ev_pace::deadline(Duration::from_secs(2))
@@ -24,25 +21,15 @@ fn storage_timeout() -> Duration {
 
 /// Runs the test again with such storage, in a mount namespace of its own, so that the mount goes with the process. A file system that stays
 /// frozen could not be removed, so another process thaws it should the test be killed.
-fn storage(test: &str) -> Option<PathBuf> {
-    if let Some(folder) = std::env::var_os(STORAGE) {
-        return Some(folder.into());
+fn storage() -> Option<PathBuf> {
+    if ev_testkit::is_second_run() {
+        return Some(std::env::current_dir().unwrap().join("mount"));
     }
     let folder = tempfile::tempdir().unwrap();
-    let script = format!(
-        "set -e; truncate -s 1G image; mkfs.xfs -q image; mkdir mount; mount -o loop image mount; \
-         setsid sh -c 'sleep 600; fsfreeze --unfreeze mount' >/dev/null 2>&1 & \
-         code=0; {STORAGE}=$PWD/mount \"$0\" --exact hanging::{test} --nocapture || code=$?; kill $!; exit $code"
-    );
-    let output = Command::new("unshare")
-        .args(["--mount", "--propagation", "private", "sh", "-c", &script])
-        .arg(std::env::current_exe().unwrap())
-        .current_dir(folder.path())
-        .output()
-        .unwrap_or_else(|error| panic!("can't run unshare: {error}; run `cargo xtask setup`"));
-    let text = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).concat();
-    eprintln!("{text}");
-    assert!(output.status.success() && text.contains("1 passed"), "root and a loop device are needed: {text}");
+    let script = "truncate -s 1G image; mkfs.xfs -q image; mkdir mount; mount -o loop image mount; \
+                  setsid sh -c 'sleep 600; fsfreeze --unfreeze mount' >/dev/null 2>&1 & \
+                  code=0; \"$@\" || code=$?; kill $!; exit $code";
+    ev_testkit::run_again(folder.path(), script);
     None
 }
 
@@ -77,7 +64,7 @@ fn pair(storage: &Path, host: HostId) -> Pair {
 
 #[test]
 fn a_partner_whose_storage_hangs_is_dropped_and_returns_by_a_delta_copy() {
-    let Some(storage) = storage("a_partner_whose_storage_hangs_is_dropped_and_returns_by_a_delta_copy") else { return };
+    let Some(storage) = storage() else { return };
     let mut pair = pair(&storage, B);
     let mut client = Client::connect(&pair.a.socket());
     client.write(0, &pattern(1, 64 << 10));
@@ -103,7 +90,7 @@ fn a_partner_whose_storage_hangs_is_dropped_and_returns_by_a_delta_copy() {
 
 #[test]
 fn a_guest_whose_own_disk_hangs_continues_with_the_partners_replica() {
-    let Some(storage) = storage("a_guest_whose_own_disk_hangs_continues_with_the_partners_replica") else { return };
+    let Some(storage) = storage() else { return };
     let mut pair = pair(&storage, A);
     let mut client = Client::connect(&pair.a.socket());
     client.write(MIB, &pattern(1, 64 << 10));
@@ -140,7 +127,7 @@ fn a_guest_whose_own_disk_hangs_continues_with_the_partners_replica() {
 
 #[test]
 fn a_new_guest_is_served_after_the_late_writes_of_an_earlier_one() {
-    let Some(storage) = storage("a_new_guest_is_served_after_the_late_writes_of_an_earlier_one") else { return };
+    let Some(storage) = storage() else { return };
     let pair = pair(&storage, A);
     let mut earlier = Client::connect(&pair.a.socket());
     earlier.write(MIB, &pattern(1, 4096));

@@ -303,10 +303,7 @@ mod tests {
         let (object, binary) = (folder.path().join("trial.o"), folder.path().join("trial.bin"));
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/accelerator/trial.s");
         let mut assembler = std::process::Command::new("as");
-        let Ok(status) = assembler.arg("--64").arg("-o").arg(&object).arg(source).status() else {
-            return; // No assembler on this machine.
-        };
-        assert!(status.success());
+        assert!(assembler.arg("--64").arg("-o").arg(&object).arg(source).status().unwrap().success());
         let mut linker = std::process::Command::new("ld");
         linker.args(["-m", "elf_x86_64", "--oformat", "binary", "-Ttext", "0x100000", "-e", "start", "-o"]);
         assert!(linker.arg(&binary).arg(&object).status().unwrap().success());

@@ -25,16 +25,19 @@ pub fn patience() -> Duration {
 }
 pub const DISK_BYTES: u64 = 1 << 20;
 
-/// The QEMUs to test with: the installed one, and the one that `EVENKEEL_QEMU_10` names (the folder that its
-/// packages were unpacked in).
+/// The QEMUs to test with: the installed one, and QEMU 10.0.
 pub fn qemus() -> Vec<Qemu> {
-    let mut qemus = vec![Qemu::at(Path::new("/usr/bin/qemu-system-x86_64"), None)];
-    if let Some(root) = std::env::var_os("EVENKEEL_QEMU_10") {
-        let qemu = Qemu::unpacked(Path::new(&root));
-        assert!(qemu.program.exists(), "EVENKEEL_QEMU_10 is set, but {} does not exist", qemu.program.display());
-        qemus.push(qemu);
+    vec![Qemu::at(Path::new("/usr/bin/qemu-system-x86_64"), None), Qemu::unpacked(&ev_testkit::qemu_10())]
+}
+
+/// Runs `test` with a `/dev/kvm` that QEMU's user may open. The machine's own device keeps its permissions.
+pub fn with_kvm(test: impl Future<Output = ()>) {
+    assert!(Path::new("/dev/kvm").exists(), "this machine has no /dev/kvm: run `cargo xtask test --kvm`");
+    if ev_testkit::is_second_run() {
+        return tokio::runtime::Runtime::new().unwrap().block_on(test);
     }
-    qemus
+    let open = "mount -t tmpfs none /mnt; cp -a /dev/kvm /mnt/kvm; chmod 0666 /mnt/kvm; mount --bind /mnt/kvm /dev/kvm";
+    ev_testkit::run_again(Path::new("/"), &format!("{open}; exec \"$@\""));
 }
 
 pub fn tcg() -> Accelerator {

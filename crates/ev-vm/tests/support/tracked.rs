@@ -23,6 +23,10 @@ fn target() -> PathBuf {
 /// The preloaded library, made anew if its sources changed: no test program depends on it, as it can't be linked.
 pub fn library() -> PathBuf {
     static BUILT: OnceLock<()> = OnceLock::new();
+    // The emulated machine of `cargo xtask test --kvm` has no compiler.
+    if let Some(programs) = std::env::var_os("EV_TEST_PROGRAMS") {
+        return PathBuf::from(programs).join("libev_ramtrack.so");
+    }
     BUILT.get_or_init(|| {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--package", "ev-ramtrack", "--target-dir"]).arg(target());

@@ -32,9 +32,7 @@ fn a_host_dies_and_the_guest_does_not_notice() {
 
 #[test]
 fn a_host_dies_and_a_guest_of_qemu_10_does_not_notice() {
-    if let Some(lab) = TestLab::up_with_qemu_10(2, 1) {
-        either_host_dies(System::tiny(&lab));
-    }
+    either_host_dies(System::tiny(&TestLab::up_with_qemu_10(2, 1)));
 }
 
 #[test]

@@ -19,9 +19,7 @@ fn a_guest_that_was_taken_over_reboots() {
 
 #[test]
 fn a_guest_of_qemu_10_that_was_taken_over_reboots() {
-    if let Some(lab) = TestLab::up_with_qemu_10(2, 1) {
-        reboots_after_a_takeover(&lab);
-    }
+    reboots_after_a_takeover(&TestLab::up_with_qemu_10(2, 1));
 }
 
 fn reboots_after_a_takeover(lab: &TestLab) {

@@ -17,9 +17,7 @@ fn a_host_dies_and_a_guest_with_the_devices_of_windows_does_not_notice() {
 
 #[test]
 fn a_host_dies_and_a_guest_of_qemu_10_with_the_devices_of_windows_does_not_notice() {
-    if let Some(lab) = TestLab::up_with_qemu_10(2, 1) {
-        it_survives_both_hosts(&lab);
-    }
+    it_survives_both_hosts(&TestLab::up_with_qemu_10(2, 1));
 }
 
 fn it_survives_both_hosts(lab: &TestLab) {

@@ -1,0 +1,70 @@
+//! Helpers that the tests of several crates share. Each one fails the test if the machine lacks something, so that no test
+//! passes without running.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Set in the second run of a test.
+const SECOND_RUN: &str = "EVENKEEL_TEST_SECOND_RUN";
+
+/// Whether this process is the one that [`run_again`] has started.
+#[must_use]
+pub fn is_second_run() -> bool {
+    std::env::var_os(SECOND_RUN).is_some()
+}
+
+/// Runs the calling test again in a mount namespace of its own. `script` is shell that runs in `folder`, prepares the
+/// mounts, and starts the test with `"$@"`.
+///
+/// # Panics
+/// If the second run fails, or runs no test.
+pub fn run_again(folder: &Path, script: &str) {
+    // The test harness names each test's thread after the test, with its modules.
+    let thread = std::thread::current();
+    run_test(thread.name().expect("a test has a named thread"), folder, script);
+}
+
+fn run_test(name: &str, folder: &Path, script: &str) {
+    let program = std::env::current_exe().expect("a running program has a path");
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "--propagation", "private", "sh", "-e", "-c", script, "sh"]).arg(program);
+    command.args(["--exact", name, "--nocapture"]).env(SECOND_RUN, "1").current_dir(folder);
+    let output = command.output().expect("unshare is installed");
+    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    eprint!("{said}");
+    assert!(output.status.success(), "the second run of {name} failed: {}", output.status);
+    // A test program that finds no test of that name exits with 0, too.
+    assert!(said.contains("test result: ok. 1 passed"), "the second run did not run {name}");
+}
+
+/// The folder in which `cargo xtask setup` has unpacked the packages of QEMU 10.0.
+///
+/// # Panics
+/// If QEMU 10.0 is not there.
+#[must_use]
+pub fn qemu_10() -> PathBuf {
+    let program = std::env::current_exe().expect("a running program has a path");
+    let mut roots = program.ancestors().map(|folder| folder.join("qemu-10.0/root"));
+    let root = roots.find(|root| root.join("usr/bin/qemu-system-x86_64").exists());
+    root.expect("QEMU 10.0 is missing: run `cargo xtask setup`")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_run_sees_the_mounts_of_the_script() {
+        if is_second_run() {
+            return assert!(Path::new("/mnt/made-by-the-script").exists());
+        }
+        run_again(Path::new("/"), "mount -t tmpfs none /mnt; touch /mnt/made-by-the-script; exec \"$@\"");
+        assert!(!Path::new("/mnt/made-by-the-script").exists());
+    }
+
+    #[test]
+    #[should_panic(expected = "did not run no_such_test")]
+    fn a_second_run_that_finds_no_test_is_a_failure() {
+        run_test("no_such_test", Path::new("/"), "exec \"$@\"");
+    }
+}
