@@ -195,20 +195,22 @@ fn a_tunnel_over_a_link_with_an_mtu_of_1500_carries_full_frames() {
     });
 }
 
-/// Whether this machine's kernel supports VLANs. If not, this checks that the errors say so and what to do.
-async fn has_vlans(links: &Links, parent: &str) -> bool {
-    let by_ip = ["link", "add", "link", parent, "name", "by-ip", "type", "vlan", "id", "9"];
-    if Command::new("ip").args(by_ip).output().unwrap().status.success() {
-        ip("link del by-ip");
-        trial::vlans().await.unwrap();
-        return true;
-    }
-    for refused in [trial::vlans().await, links.ensure_vlan(parent, 9).await.map(drop)] {
-        let refused = refused.unwrap_err();
-        assert!(matches!(refused, LinksError::NoModule { module: "8021q", .. }), "{refused}");
-        assert!(refused.to_string().contains("modprobe 8021q"), "{refused}");
-    }
-    false
+#[test]
+fn vlans_are_made_exactly_if_the_kernel_has_them_and_a_refusal_names_the_module() {
+    in_namespace(|| async {
+        ip("link add up0 type veth peer name up1");
+        let links = Links::open().unwrap();
+        assert!(matches!(links.ensure_vlan("no-such", 5).await, Err(LinksError::NoSuchLink { .. })));
+        let by_ip = ["link", "add", "link", "up0", "name", "by-ip", "type", "vlan", "id", "8"];
+        let has_vlans = Command::new("ip").args(by_ip).output().unwrap().status.success();
+        for tried in [trial::vlans().await, links.ensure_vlan("up0", 9).await.map(drop)] {
+            assert_eq!(tried.is_ok(), has_vlans, "{tried:?}");
+            if let Err(refused) = tried {
+                assert!(matches!(refused, LinksError::NoModule { module: "8021q", .. }), "{refused}");
+                assert!(refused.to_string().contains("modprobe 8021q"), "{refused}");
+            }
+        }
+    });
 }
 
 #[test]
@@ -216,10 +218,6 @@ fn a_vlan_is_made_once_and_refused_if_the_system_has_made_it() {
     in_namespace(|| async {
         ip("link add up0 type veth peer name up1");
         let links = Links::open().unwrap();
-        assert!(matches!(links.ensure_vlan("no-such", 5).await, Err(LinksError::NoSuchLink { .. })));
-        if !has_vlans(&links, "up0").await {
-            return;
-        }
         assert_eq!(links.ensure_vlan("up0", 120).await.unwrap(), "ev120-up0");
         assert_eq!(links.ensure_vlan("up0", 120).await.unwrap(), "ev120-up0");
         assert!(ip("-d link show ev120-up0").contains("id 120"));
@@ -235,7 +233,7 @@ fn a_vlan_is_made_once_and_refused_if_the_system_has_made_it() {
 }
 
 #[test]
-fn another_uplink_in_a_bridge_is_found_and_a_guest_is_not_mistaken_for_one() {
+fn a_guest_in_a_bridge_is_not_mistaken_for_another_uplink() {
     in_namespace(|| async {
         let links = Links::open().unwrap();
         assert_eq!(links.other_uplink("guests", "up0").await.unwrap(), None);
@@ -245,9 +243,16 @@ fn another_uplink_in_a_bridge_is_found_and_a_guest_is_not_mistaken_for_one() {
             ip(&format!("link set {name} master guests"));
         }
         assert_eq!(links.other_uplink("guests", "up0").await.unwrap(), None);
-        if !has_vlans(&links, "up0p").await {
-            return;
-        }
+    });
+}
+
+#[test]
+fn a_vlan_in_a_bridge_is_found_as_another_uplink() {
+    in_namespace(|| async {
+        ip("link add up0 type veth peer name up0p");
+        let links = Links::open().unwrap();
+        links.ensure_bridge("guests", 1500).await.unwrap();
+        ip("link set up0 master guests");
         let vlan = links.ensure_vlan("up0p", 5).await.unwrap();
         links.put_in("guests", &vlan).await.unwrap();
         assert_eq!(links.other_uplink("guests", "up0").await.unwrap(), Some(vlan.clone()));

@@ -65,10 +65,6 @@ mod tests {
 
     #[tokio::test]
     async fn an_earlier_uplink_is_not_put_into_a_bridge_that_has_another_uplink_now() {
-        if ev_net::trial::vlans().await.is_err() {
-            // The second uplink is a VLAN interface, which this kernel can't make.
-            return;
-        }
         let trial = ev_net::trial::in_own_network(|links| async move {
             let folder = tempfile::tempdir().unwrap();
             for bridge in ["guests", "eno3"] {

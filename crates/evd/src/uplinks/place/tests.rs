@@ -131,10 +131,6 @@ async fn no_interface_enters_a_bridge_while_the_host_lacks_its_own_address() {
 
 #[tokio::test]
 async fn after_a_detour_an_uplink_stays_out_of_a_bridge_that_has_got_another_uplink_meanwhile() {
-    if ev_net::trial::vlans().await.is_err() {
-        // The second uplink is a VLAN interface, which this kernel can't make.
-        return;
-    }
     let trial = ev_net::trial::in_own_network(|links| async move {
         let (folder, own) = (tempfile::tempdir().unwrap(), IpAddr::V4(Ipv4Addr::LOCALHOST));
         let mut state = PoolState::default();

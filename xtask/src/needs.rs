@@ -1,0 +1,165 @@
+//! Finds the tests that this machine can't run, so that a test run lists them instead of counting them as passed.
+//!
+//! A test never checks the machine and returns. It fails if something is missing, unless [`need_of`] names its need.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde::Deserialize;
+
+/// Something that a test needs and that `cargo xtask setup` can't install.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// KVM that runs at least a guest in real mode.
+    KvmDevice,
+    /// KVM that runs ordinary guests.
+    Kvm,
+    Vlans,
+}
+
+/// The tests that make VLAN interfaces.
+const WITH_VLANS: [&str; 4] = [
+    "an_earlier_uplink_is_not_put_into_a_bridge_that_has_another_uplink_now",
+    "a_vlan_is_made_once_and_refused_if_the_system_has_made_it",
+    "a_vlan_in_a_bridge_is_found_as_another_uplink",
+    "after_a_detour_an_uplink_stays_out_of_a_bridge_that_has_got_another_uplink_meanwhile",
+];
+
+/// The need of the test with this name, which includes its modules.
+pub fn need_of(name: &str) -> Option<Need> {
+    let function = name.rsplit("::").next().unwrap_or(name);
+    if name.starts_with("kvm::") {
+        Some(Need::Kvm)
+    } else if function.contains("under_kvm") {
+        Some(Need::KvmDevice)
+    } else {
+        WITH_VLANS.contains(&function).then_some(Need::Vlans)
+    }
+}
+
+impl Need {
+    /// Why tests with this need are left out when `--kvm` is not given. `None`: they run.
+    fn why_not(self) -> Option<&'static str> {
+        match self {
+            Self::KvmDevice => (!Path::new("/dev/kvm").exists()).then_some("this machine has no /dev/kvm"),
+            Self::Kvm => Some("they need ordinary guests under KVM"),
+            Self::Vlans => (!has_vlans()).then_some("this machine's kernel has no VLANs"),
+        }
+    }
+}
+
+/// Tries to make a VLAN interface in a network namespace that ends with the attempt.
+pub fn has_vlans() -> bool {
+    let script = "ip link add up0 type veth peer name up1 && ip link add link up0 name tagged type vlan id 5";
+    Command::new("unshare").args(["--net", "sh", "-c", script]).output().is_ok_and(|output| output.status.success())
+}
+
+/// One test, and how to start it.
+#[derive(Debug, Clone)]
+pub struct Test {
+    pub name: String,
+    pub program: PathBuf,
+    /// The folder of its package.
+    pub folder: PathBuf,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Listing {
+    rust_suites: BTreeMap<String, Suite>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Suite {
+    binary_path: PathBuf,
+    cwd: PathBuf,
+    #[serde(default)]
+    testcases: BTreeMap<String, Case>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct Case {
+    filter_match: FilterMatch,
+}
+
+#[derive(Deserialize)]
+struct FilterMatch {
+    status: String,
+}
+
+/// The tests that these arguments of cargo-nextest select. `cargo` has the environment with which they were built.
+pub fn list(mut cargo: Command, arguments: &[String]) -> Result<Vec<Test>> {
+    cargo.args(["nextest", "list", "--cargo-quiet", "--message-format", "json"]).args(arguments);
+    let output = cargo.stderr(Stdio::inherit()).output().context("starting cargo nextest list")?;
+    ensure!(output.status.success(), "could not list the tests that {arguments:?} select");
+    let listing: Listing = serde_json::from_slice(&output.stdout).context("reading the list of tests")?;
+    let of_suite = |Suite { binary_path, cwd, testcases }| {
+        let selected = testcases.into_iter().filter(|(_, case)| case.filter_match.status == "matches");
+        selected.map(move |(name, _)| Test { name, program: binary_path.clone(), folder: cwd.clone() })
+    };
+    Ok(listing.rust_suites.into_values().flat_map(of_suite).collect())
+}
+
+/// The names of the tests that do not run, by the reason.
+#[derive(Debug)]
+pub struct NotRun(BTreeMap<&'static str, Vec<String>>);
+
+impl NotRun {
+    /// Those of these tests that this machine can't run.
+    pub fn of(tests: &[Test]) -> Self {
+        Self::with(tests.iter().map(|test| test.name.as_str()), Need::why_not)
+    }
+
+    fn with<'a>(names: impl Iterator<Item = &'a str>, why_not: impl Fn(Need) -> Option<&'static str>) -> Self {
+        let mut by_need = BTreeMap::<Need, Vec<String>>::new();
+        for (need, name) in names.filter_map(|name| Some((need_of(name)?, name))) {
+            by_need.entry(need).or_default().push(name.to_owned());
+        }
+        Self(by_need.into_iter().filter_map(|(need, names)| Some((why_not(need)?, names))).collect())
+    }
+
+    /// The arguments, after `--`, that make cargo-nextest leave these tests out.
+    pub fn skips(&self) -> impl Iterator<Item = &str> {
+        self.0.values().flatten().flat_map(|name| ["--skip", name])
+    }
+
+    /// The list for people. It is empty if all tests run.
+    pub fn report(&self) -> String {
+        let mut text = String::new();
+        for (why, names) in &self.0 {
+            let _ = writeln!(text, "not run, because {why} (`cargo xtask test --kvm` runs them):");
+            text.extend(names.iter().map(|name| format!("    {name}\n")));
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAMES: [&str; 4] = [
+        "ram::no_page_that_two_processors_under_kvm_write_is_missed",
+        "ports::a_vlan_in_a_bridge_is_found_as_another_uplink",
+        "kvm::takeovers::a_host_dies",
+        "level3::a_host_dies",
+    ];
+
+    #[test]
+    fn only_tests_with_a_missing_need_are_skipped_and_each_is_listed_with_the_reason() {
+        let not_run = NotRun::with(NAMES.into_iter(), |need| (need == Need::Vlans).then_some("there are no VLANs"));
+        assert_eq!(not_run.skips().collect::<Vec<_>>(), ["--skip", NAMES[1]]);
+        assert!(not_run.report().contains("because there are no VLANs") && not_run.report().contains(NAMES[1]));
+        assert_eq!(NotRun::with(NAMES.into_iter(), |_| None).report(), "");
+    }
+
+    #[test]
+    fn the_name_of_a_test_tells_its_need() {
+        assert_eq!(NAMES.map(need_of), [Some(Need::KvmDevice), Some(Need::Vlans), Some(Need::Kvm), None]);
+    }
+}
