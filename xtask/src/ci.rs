@@ -5,10 +5,11 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::needs::{self, NotRun};
 use crate::run::{cargo, show, target};
 use crate::steps::{heading, step};
 use crate::{
-    console, dependencies, guests, net_snmp, packaging, prometheus, scenarios, second_qemu, setup, speed, tidy,
+    console, dependencies, guests, kvm, net_snmp, packaging, prometheus, scenarios, second_qemu, setup, speed, tidy,
     typescript,
 };
 
@@ -21,6 +22,8 @@ pub enum Selection<'a> {
     All,
     /// The tests that these arguments of cargo-nextest select.
     By(&'a [String]),
+    /// The tests that need KVM or VLANs, as far as these arguments select them.
+    Kvm(&'a [String]),
 }
 
 /// Whether the compiler also lints.
@@ -64,6 +67,17 @@ pub fn build_release(runners: &[&'static str]) -> Result<PathBuf> {
     Ok(target().join("release"))
 }
 
+/// Builds the programs as the tests get them, and those that run them in a lab; returns their folder.
+pub fn build_debug(runners: &[&'static str]) -> Result<PathBuf> {
+    console::build_if_old()?;
+    step("building the programs", 300, || {
+        let programs = PROGRAMS.iter().chain(runners).flat_map(|name| ["--bin", *name]);
+        show(cargo().args(["build", "--workspace"]).args(programs))?;
+        build_ramtrack(cargo(), &[])
+    })?;
+    Ok(target().join("debug"))
+}
+
 /// Builds an example, optimised, and returns its path. For a single package, Cargo would choose other features and build its dependencies again.
 pub fn build_example(name: &str) -> Result<PathBuf> {
     show(cargo().args(["build", "--release", "--workspace", "--example", name]))?;
@@ -100,40 +114,77 @@ fn build_and_test(selection: Selection<'_>, lints: Lints) -> Result<()> {
     console::build_if_old()?;
     match selection {
         Selection::EachChange => guests::make_small()?,
-        Selection::All | Selection::By(_) => guests::make()?,
+        Selection::All | Selection::By(_) | Selection::Kvm(_) => guests::make()?,
     }
     step("building programs and tests", 420, || {
         build_ramtrack(compiler(lints), &[])?;
         show(compiler(lints).args(["nextest", "run", "--workspace", "--no-run"]))
     })?;
     check_room()?;
-    let mut tests = nextest(lints)?;
+    let by_filter = |filter: &str| ["--workspace", "--filterset", filter].map(str::to_owned);
     match selection {
         Selection::EachChange => step("running the tests that each change must pass", 700, || {
-            show(tests.args(["--workspace", "--filterset", &scenarios::filter()]))
+            run_tests(nextest(lints)?, lints, &by_filter(&scenarios::filter()))
         }),
         Selection::All => {
             document()?;
-            let others = format!("not {}", scenarios::OPTIMISED);
+            let mut tests = nextest(lints)?;
+            tests.arg("--no-fail-fast");
             step("running all tests that need no optimised programs", 2_600, || {
-                show(tests.args(["--workspace", "--no-fail-fast", "--filterset", &others]))
+                run_tests(tests, lints, &by_filter(&format!("not {}", scenarios::OPTIMISED)))
             })?;
             guests::machine::ensure()?;
             packaging::build()?;
             let programs = build_release(&["ev-lab"])?;
             let mut tests = nextest(lints)?;
-            tests.env("EV_TEST_PROGRAMS", programs);
+            tests.arg("--no-fail-fast").env("EV_TEST_PROGRAMS", programs);
             step("running the tests with optimised programs", 2_600, || {
-                show(tests.args(["--workspace", "--no-fail-fast", "--filterset", scenarios::OPTIMISED]))
+                run_tests(tests, lints, &by_filter(scenarios::OPTIMISED))
             })
         }
         Selection::By(arguments) => {
-            // Cargo ignores `-p` beside `--workspace`.
-            let names_package = arguments.iter().any(|text| text.starts_with("-p") || text.starts_with("--package"));
+            let tests = nextest(lints)?;
             heading("running the selected tests");
-            show(tests.args((!names_package).then_some("--workspace")).args(arguments))
+            run_tests(tests, lints, &in_workspace(arguments))
         }
+        Selection::Kvm(arguments) => kvm::test(&needs::list(compiler(lints), &in_workspace(arguments))?),
     }
+}
+
+/// These arguments of cargo-nextest, for all packages unless they name one. Cargo ignores `-p` beside `--workspace`.
+fn in_workspace(arguments: &[String]) -> Vec<String> {
+    let names_package = arguments.iter().any(|text| text.starts_with("-p") || text.starts_with("--package"));
+    (!names_package).then(|| "--workspace".to_owned()).into_iter().chain(arguments.iter().cloned()).collect()
+}
+
+/// Runs the tests that `arguments` select, and then lists those that this machine can't run.
+fn run_tests(mut nextest: Command, lints: Lints, arguments: &[String]) -> Result<()> {
+    let not_run = NotRun::of(&needs::list(compiler(lints), &selecting(arguments))?);
+    let has_separator = arguments.iter().any(|text| text == "--");
+    let outcome = show(nextest.args(arguments).args((!has_separator).then_some("--")).args(not_run.skips()));
+    eprint!("{}", not_run.report());
+    outcome
+}
+
+/// The arguments that select tests. `cargo nextest list` refuses the options that only say how to run them.
+fn selecting(arguments: &[String]) -> Vec<String> {
+    const WITH_VALUE: [&str; 7] = ["-E", "--filterset", "-p", "--package", "--test", "--bin", "--exclude"];
+    const ALONE: [&str; 3] = ["--workspace", "--lib", "--bins"];
+    let (mut kept, mut follows_other_option) = (Vec::new(), false);
+    let mut words = arguments.iter().cloned();
+    while let Some(word) = words.next() {
+        let option = word.split('=').next().unwrap_or_default();
+        let is_other_option = word.starts_with('-') && !WITH_VALUE.contains(&option) && !ALONE.contains(&option);
+        if WITH_VALUE.contains(&word.as_str()) {
+            kept.push(word);
+            kept.extend(words.next());
+        } else if !is_other_option && (word.starts_with('-') || !follows_other_option) {
+            // A word after an unknown option can be its value. Without that word, more tests are listed, never fewer.
+            kept.push(word);
+        }
+        follows_other_option = is_other_option;
+    }
+    kept
 }
 
 /// Hosts refuse images when their disk is nearly full, and the hosts of the tests have this machine's disk.
@@ -155,8 +206,17 @@ fn check_room() -> Result<()> {
 fn nextest(lints: Lints) -> Result<Command> {
     let mut tests = compiler(lints);
     tests.args(["nextest", "run"]).env(ev_pace::SLOWNESS_VARIABLE, speed::slowness()?.to_string());
-    if let Some(root) = second_qemu::root() {
-        tests.env("EVENKEEL_QEMU_10", root);
-    }
     Ok(tests)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::selecting;
+
+    #[test]
+    fn options_that_only_say_how_to_run_tests_do_not_reach_the_listing() {
+        let kept = |line: &str| selecting(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).join(" ");
+        assert_eq!(kept("--workspace --no-fail-fast -E test(ram) -j 1"), "--workspace -E test(ram)");
+        assert_eq!(kept("--package=ev-vm takeover --no-capture"), "--package=ev-vm takeover");
+    }
 }

@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use crate::run::{show, workspace};
 use crate::steps::step;
-use crate::{ci, console, guests, setup, speed};
+use crate::{ci, console, guests, kvm, second_qemu, setup, speed};
 
 /// Where the pictures are that README.md and `docs/user/console.md` show.
 const PICTURES: &str = "docs/user/pictures";
@@ -45,6 +45,14 @@ pub fn run(rounds: u32, lose_a_row: bool) -> Result<()> {
     step("running two hosts, a quorum server, guests and clients while hosts die", 230, || {
         show(demo.arg(rounds.to_string()).args(lose_a_row.then_some("lose-a-row")))
     })
+}
+
+/// Sets up, builds, and runs the story's Level 3 part under KVM.
+pub fn under_kvm(rounds: u32) -> Result<()> {
+    setup::run()?;
+    second_qemu::ensure()?;
+    guests::make_small()?;
+    kvm::demo(&ci::build_debug(&["ev-demo"])?, &[&rounds.to_string(), "kvm"])
 }
 
 /// The program, with deadlines that follow the speed of this machine.

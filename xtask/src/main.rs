@@ -9,6 +9,8 @@ mod dependencies;
 mod everrun;
 mod faults;
 mod guests;
+mod kvm;
+mod needs;
 mod net_snmp;
 mod packages;
 mod packaging;
@@ -47,6 +49,9 @@ enum Command {
         /// Run every test, with all end-to-end scenarios, which takes about three times as long
         #[arg(long)]
         all: bool,
+        /// Run the tests that need KVM or VLANs. If this machine's KVM can't run them, an emulated machine does, which takes hours
+        #[arg(long, conflicts_with = "all")]
+        kvm: bool,
         /// Run only the tests that these arguments select. Passed on to `cargo nextest run`, such as `-E 'package(ev-core)'` or `-E 'test(takeover)'`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         nextest: Vec<String>,
@@ -62,6 +67,9 @@ enum Command {
         /// Delete one acknowledged row, to see that the demo notices the loss and fails
         #[arg(long)]
         lose_a_row: bool,
+        /// Show Level 3 under KVM. If this machine's KVM can't run a guest, an emulated machine does
+        #[arg(long, conflicts_with_all = ["stay", "lose_a_row"])]
+        kvm: bool,
     },
     /// Bring about every fault that Evenkeel promises to survive, and print what became of the guest. It takes about 40 minutes
     Faults {
@@ -100,10 +108,12 @@ fn main() -> ExitCode {
             .and_then(|()| prometheus::ensure())
             .and_then(|()| typescript::ensure()),
         Command::Guests => setup::run().and_then(|()| guests::make()).and_then(|()| guests::machine::ensure()),
+        Command::Test { kvm: true, nextest, .. } => ci::test(Selection::Kvm(&nextest)),
         Command::Test { nextest, .. } if !nextest.is_empty() => ci::test(Selection::By(&nextest)),
         Command::Test { all: true, .. } => ci::test(Selection::All),
         Command::Test { .. } => ci::test(Selection::EachChange),
         Command::Demo { stay: true, .. } => demo::stay(),
+        Command::Demo { kvm: true, rounds, .. } => demo::under_kvm(rounds),
         Command::Demo { rounds, lose_a_row, .. } => demo::run(rounds, lose_a_row),
         Command::Faults { words, level, output } => faults::run(&words, level, output),
         Command::Bench(bench) => bench::run(&bench),

@@ -14,23 +14,32 @@ use crate::steps::step;
 const USUAL: Duration = Duration::from_secs(3);
 /// A guest that has not booted by then never will.
 const BOOT_MAX: Duration = Duration::from_secs(120);
+/// The same under KVM, where it needs about a second.
+const BOOT_UNDER_KVM_MAX: Duration = Duration::from_secs(20);
 /// The first line that the guest's own program prints.
 const FIRST_LINE: &str = "EVENKEEL-GUEST";
 
 /// How many times slower than usual this machine is; below 1 on a faster one.
 pub fn slowness() -> Result<f64> {
-    let slowness = step("measuring the speed of this machine", 3, boot)?.as_secs_f64() / USUAL.as_secs_f64();
+    let slowness = step("measuring the speed of this machine", 3, || boot("tcg,thread=single", BOOT_MAX))?
+        .as_secs_f64()
+        / USUAL.as_secs_f64();
     eprintln!(
         "    booting a guest took {slowness:.1} times as long as usual; a slower machine gets longer deadlines in tests"
     );
     Ok(slowness)
 }
 
+/// Whether this machine's KVM runs an ordinary guest. On some virtual machines it runs only firmware.
+pub fn boots_under_kvm() -> bool {
+    boot("kvm", BOOT_UNDER_KVM_MAX).is_ok()
+}
+
 /// Boots the guest and returns the time until its first line.
-fn boot() -> Result<Duration> {
+fn boot(accelerator: &str, time_max: Duration) -> Result<Duration> {
     let folder = guests::folder().join("tiny");
     let mut qemu = Command::new("qemu-system-x86_64");
-    qemu.args(["-nodefaults", "-machine", "q35", "-accel", "tcg,thread=single", "-m", "256", "-display", "none"]);
+    qemu.args(["-nodefaults", "-machine", "q35", "-accel", accelerator, "-m", "256", "-display", "none"]);
     qemu.arg("-kernel").arg(folder.join("vmlinuz")).arg("-initrd").arg(folder.join("initrd"));
     qemu.args([
         "-append",
@@ -44,7 +53,7 @@ fn boot() -> Result<Duration> {
     let output = BufReader::new(child.stdout.take().context("QEMU has an output")?);
     let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || sender.send(output.lines().map_while(Result::ok).any(|line| line.contains(FIRST_LINE))));
-    let booted = receiver.recv_timeout(BOOT_MAX).unwrap_or(false);
+    let booted = receiver.recv_timeout(time_max).unwrap_or(false);
     let took = start.elapsed();
     child.kill().and_then(|()| child.wait()).context("ending QEMU")?;
     if !booted {

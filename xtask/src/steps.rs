@@ -34,7 +34,7 @@ pub fn summary(start: Instant) -> Option<String> {
 }
 
 /// `7 s`, `2 min 5 s`
-fn readable(time: Duration) -> String {
+pub fn readable(time: Duration) -> String {
     let seconds = time.as_secs_f64().round();
     let (minutes, rest) = ((seconds / 60.0).floor(), seconds % 60.0);
     if minutes > 0.0 { format!("{minutes} min {rest} s") } else { format!("{rest} s") }

@@ -1,11 +1,11 @@
 //! Debian's kernels, unpacked from their packages, not installed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 use super::folder;
 use crate::packages;
@@ -24,6 +24,8 @@ pub struct Kind {
 pub const CLOUD: Kind = Kind { package: "linux-image-cloud-amd64", folder: "kernel" };
 /// For PCs. It also knows the devices that Windows gets.
 pub const PC: Kind = Kind { package: "linux-image-amd64", folder: "kernel-pc" };
+/// For hosts: the kernel that `docs/user/install.md` names.
+pub const HOST: Kind = Kind { package: "linux-image-6.12-amd64", folder: "kernel-host" };
 /// What a module says that it needs: other modules' names, with commas between them.
 const NEEDS: &[u8] = b"\0depends=";
 
@@ -43,10 +45,32 @@ impl Kernel {
     /// The files of these modules and of those that they need, each after what it needs.
     pub fn modules(&self, names: &[&str]) -> Result<Vec<PathBuf>> {
         let mut files = BTreeMap::new();
-        find_modules(&self.root.join("lib/modules").join(&self.release).join("kernel"), &mut files)?;
+        find_modules(&self.modules_folder().join("kernel"), &mut files)?;
         let mut ordered = Vec::new();
         names.iter().try_for_each(|name| add_module(name, &files, &mut ordered))?;
         Ok(ordered)
+    }
+
+    pub fn modules_folder(&self) -> PathBuf {
+        self.root.join("lib/modules").join(&self.release)
+    }
+
+    /// The same for a kernel whose modules are compressed, but their content. Afterwards `modprobe` can use the kernel's folder.
+    pub fn compressed_modules(&self, names: &[&str]) -> Result<Vec<Vec<u8>>> {
+        if !self.modules_folder().join("modules.dep.bin").exists() {
+            quiet(Command::new("depmod").arg("--basedir").arg(&self.root).arg(&self.release))?;
+        }
+        let mut modprobe = Command::new("modprobe");
+        modprobe.arg("--dirname").arg(&self.root).args(["--set-version", &self.release, "--show-depends", "--all"]);
+        let listed = quiet(modprobe.args(names))?;
+        let mut seen = BTreeSet::new();
+        let files = listed.lines().filter_map(|line| line.strip_prefix("insmod ")).filter(|file| seen.insert(*file));
+        let unpack = |file: &str| {
+            let output = Command::new("xz").args(["--decompress", "--stdout", file.trim_end()]).output()?;
+            ensure!(output.status.success(), "could not unpack {file}");
+            Ok(output.stdout)
+        };
+        files.map(unpack).collect()
     }
 }
 

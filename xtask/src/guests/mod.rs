@@ -2,11 +2,11 @@
 
 mod boot_sector;
 mod cache;
-mod cpio;
+pub mod cpio;
 pub mod debian;
 mod disk;
 mod installer;
-mod kernel;
+pub mod kernel;
 pub mod machine;
 mod tiny;
 

@@ -1,0 +1,37 @@
+# Makes the emulated machine a host on which the lab can run, runs /io/job.sh, and switches the machine off.
+# /io/settings.sh sets CHECKOUT, TARGET and MODULES.
+set -e
+. /io/settings.sh
+export PATH=/usr/sbin:/usr/bin HOME=/tmp
+mkdir -p /proc /sys /dev /run /tmp /mnt /var/tmp /var/lib
+chmod 755 /
+mount -t proc proc /proc
+mount -t sysfs sys /sys
+mount -t cgroup2 cgroup /sys/fs/cgroup
+mount -t devtmpfs dev /dev
+mkdir /dev/pts /dev/shm
+mount -t devpts pts /dev/pts
+for folder in /dev/shm /run /tmp; do mount -t tmpfs tmpfs $folder; done
+ln -s /proc/self/fd /dev/fd
+ln -s fd/0 /dev/stdin
+ln -s fd/1 /dev/stdout
+ln -s fd/2 /dev/stderr
+mount /dev/vda /var/tmp
+mkdir -p "$CHECKOUT"
+mount -t 9p -o trans=virtio,msize=512000,ro,cache=loose checkout "$CHECKOUT"
+mkdir -p "$TARGET"
+mount -t 9p -o trans=virtio,msize=512000,ro,cache=loose target "$TARGET"
+mkdir -p /lib/modules
+ln -sfn "$MODULES" "/lib/modules/$(uname -r)"
+modprobe --all kvm_amd tun loop
+groupadd --force kvm
+chgrp kvm /dev/kvm
+chmod 660 /dev/kvm
+ip link set lo up
+stty --file /dev/ttyS1 raw
+status=0
+bash /io/job.sh </dev/null >/dev/ttyS1 2>&1 || status=$?
+echo $status >/io/status
+# Setting the port waits until its output has left.
+stty --file /dev/ttyS1 drain raw
+echo b >/proc/sysrq-trigger
