@@ -368,6 +368,16 @@ impl<'a> System<'a> {
         report
     }
 
+    /// # Panics
+    /// If the guest's QEMU does not report this accelerator. A host without working KVM emulates its guests, and tests of KVM
+    /// would pass there too.
+    #[track_caller]
+    pub fn assert_runs_with(&self, asked: &str, accelerator: &str) {
+        let vm =
+            self.pool.wait_vm(asked, self.vm, "QEMU to name its accelerator", LIMIT, |vm| vm.accelerator.is_some());
+        assert_eq!(vm.accelerator.as_deref(), Some(accelerator), "for KVM, run `cargo xtask test --kvm`");
+    }
+
     /// The host that is not this one, of two.
     pub fn other_than(&self, host: &str) -> String {
         if host == "h1" { "h2".to_owned() } else { "h1".to_owned() }

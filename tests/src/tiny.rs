@@ -40,6 +40,13 @@ impl TinyGuest {
         Ok(Self { reader: BufReader::new(stream) })
     }
 
+    /// The same with a connection that outlasts a takeover.
+    pub fn connect_patiently(address: &str) -> Result<Self, ClientError> {
+        let guest = Self::connect(address)?;
+        guest.reader.get_ref().set_read_timeout(Some(deadline(BULK_LIMIT)))?;
+        Ok(guest)
+    }
+
     /// Sends one command, returns the answer's words.
     pub fn call(&mut self, command: &str) -> Result<Vec<String>, ClientError> {
         writeln!(self.reader.get_mut(), "{command}")?;

@@ -7,6 +7,7 @@
 //! | `ping` | `pong BOOT-ID COUNT`: COUNT rises with each ping since this boot |
 //! | `echo NUMBER SUM TEXT` | `echo NUMBER COUNT SUM TEXT`: COUNT is how many echoes this connection has had; SUM is [`record::checksum`] of NUMBER and TEXT, and was seen to be right |
 //! | `memory` | `memory THREADS LOWEST-ROUND PAGES BAD-PAGES` of the verification by `ev.memory` |
+//! | `clock` | `clock MICROSECONDS` since 1970 |
 //! | `size` | `size BYTES` of the disk |
 //! | `write SLOT VALUE` | `written SLOT VALUE` once it is flushed to the disk |
 //! | `read SLOT` | `record SLOT VALUE`, `empty SLOT`, or `damaged SLOT` |

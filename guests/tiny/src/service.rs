@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use rustix::system::{RebootCommand, reboot};
 
@@ -85,6 +86,7 @@ impl Service {
             }
             ["memory"] => format!("memory {}", self.verified.words()),
             ["ping"] => format!("pong {} {}", self.boot_id, self.pings.fetch_add(1, Ordering::Relaxed) + 1),
+            ["clock"] => format!("clock {}", UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()),
             ["size"] => format!("size {}", self.disk()?.size()?),
             ["write", slot, value] => {
                 self.disk()?.write_record(slot.parse()?, value.parse()?)?;

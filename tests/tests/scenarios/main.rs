@@ -19,6 +19,7 @@ mod hosts;
 mod images;
 mod installation;
 mod isolation;
+mod kvm;
 mod level1_failover;
 mod level2_failover;
 mod level3;

@@ -13,12 +13,17 @@ const LINES_MAX: u32 = 60;
 const BAR_CHARACTERS: f64 = 50.0;
 
 /// Kills the active host `kills` times. If the guest or its client noticed anything, the checks end the program with a message.
-pub fn tell(story: &Story, kills: u32) {
+/// They also end it if the guest does not run with `accelerator`.
+pub fn tell(story: &Story, kills: u32, accelerator: Option<&str>) {
     story.tell(
         "Level 3: two hosts, a quorum server, and a guest with two processors that checks its own memory all the time",
     );
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);
+    if let Some(accelerator) = accelerator {
+        system.assert_runs_with("h1", accelerator);
+        story.tell(&format!("the guest runs with the accelerator {accelerator}"));
+    }
     story.tell("both hosts have the guest's memory, processors and disk; a client sends a message every 5 ms over one connection");
     let (mut asked, mut owners) = ("h1".to_owned(), vec!["h1".to_owned()]);
     for kill in 1..=kills {

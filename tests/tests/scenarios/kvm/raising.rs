@@ -1,0 +1,36 @@
+//! A running guest is raised from Level 2 to Level 3 again and again, and is never restarted.
+
+use ev_tests::{System, TestLab};
+
+use super::KVM;
+
+const RAISES: usize = 10;
+
+#[test]
+fn a_guest_is_raised_to_level_3_ten_times_without_a_restart() {
+    raise_again_and_again();
+}
+
+/// `cargo xtask test --kvm` starts the compiler, because of this test's name.
+#[test]
+fn a_guest_is_raised_to_level_3_ten_times_beside_a_compiler_without_a_restart() {
+    raise_again_and_again();
+}
+
+fn raise_again_and_again() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny_unprotected(&lab);
+    system.assert_runs_with("h1", KVM);
+    let boot_id = system.boot_id();
+    for number in 1..=RAISES {
+        system.pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);
+        system.wait("h1", "the standby to be released", |view| view.level == 2 && view.memory.is_none());
+        system.goes_on(&stream);
+        system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
+        let level3 = system.protected_on("h1").level3.expect("it is protected");
+        println!("raise {number}: the longest pauses take {} µs", level3.pause_p99_us);
+        system.goes_on(&stream);
+    }
+    assert_eq!(system.boot_id(), boot_id);
+    system.unnoticed(stream, &["h1"]);
+}
