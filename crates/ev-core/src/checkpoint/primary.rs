@@ -45,7 +45,8 @@ pub enum Event {
     Filled {
         session: Session,
     },
-    /// The pause is over: the epoch's checkpoint is staged on this host and goes out by itself.
+    /// The pause is over: the epoch's checkpoint is staged on this host and goes out by itself. Flushes that were answered
+    /// during the pause are done on this host.
     Captured {
         epoch: Epoch,
         pause: Duration,
@@ -341,7 +342,8 @@ impl Primary {
     fn part(&mut self, now: Instant, out: &mut Vec<Action>) {
         match self.standing {
             Standing::MayGoOn | Standing::MayStart => self.propose(now, Proposal::StandbyLost, out),
-            Standing::Nothing if !self.capturing => {
+            // A pause may have answered flushes early. The caller reports the end of the pause when they are done.
+            Standing::Nothing if !self.capturing && !self.braking => {
                 self.phase = Phase::Off;
                 self.proposed = None;
                 out.push(Action::Release(Output::Free));

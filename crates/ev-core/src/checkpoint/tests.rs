@@ -183,6 +183,20 @@ fn a_guest_that_is_waited_for_has_its_checkpoint_when_it_rests() {
 }
 
 #[test]
+fn frames_are_not_freed_before_a_brake_has_ended() {
+    let mut engine = protected();
+    for (at_ms, epoch) in [(100, 2), (200, 3)] {
+        step(&mut engine, at_ms, Event::OutputWaits);
+        step(&mut engine, at_ms + 5, Event::Captured { epoch: Epoch(epoch), pause: PAUSE });
+    }
+    step(&mut engine, 600, Event::Heard);
+    assert_eq!(step(&mut engine, 1_205, Event::Heard), [Action::Brake]);
+    step(&mut engine, 1_210, Event::LinkDown);
+    assert_eq!(step(&mut engine, 1_220, Event::Record(Standing::Nothing)), []);
+    assert_eq!(step(&mut engine, 1_400, Event::Braked), [Action::Release(Output::Free)]);
+}
+
+#[test]
 fn a_guest_that_runs_ahead_of_what_is_sent_is_slowed_until_the_standby_has_it() {
     let mut engine = protected();
     assert_eq!(step(&mut engine, 100, Event::OutputWaits), [Action::Capture { epoch: Epoch(2) }]);

@@ -33,6 +33,7 @@ pub mod history;
 mod lock;
 pub mod log;
 pub mod message;
+pub mod pause;
 pub mod region;
 mod replica;
 pub mod room;
