@@ -102,6 +102,8 @@ impl MetadataFile {
         temporary.push(".new");
         let temporary = PathBuf::from(temporary);
         let superblock = Superblock { sequence: 1, ..superblock };
+        // After a crash in `rename_to_new_name`, this is a second name of the file in use, which must not be cut.
+        let _ = std::fs::remove_file(&temporary);
         let created = Self::write_new(&temporary, path, &superblock, layout);
         match created {
             Ok(file) => Ok(Self { path: path.to_owned(), file, superblock, layout }),
@@ -133,13 +135,7 @@ impl MetadataFile {
             }
         }
         file.sync_all()?;
-        rustix::fs::renameat_with(
-            rustix::fs::CWD,
-            temporary,
-            rustix::fs::CWD,
-            path,
-            rustix::fs::RenameFlags::NOREPLACE,
-        )?;
+        rename_to_new_name(temporary, path)?;
         sync_folder_of(path)?;
         Ok(file)
     }
@@ -308,4 +304,14 @@ fn check_identity(path: &Path, found: &Superblock, expected: Identity) -> Result
     other("disk", found.disk.to_string(), expected.disk.to_string())?;
     other("host", found.host.to_string(), expected.host.to_string())?;
     other("a disk of size", found.size_bytes.to_string(), expected.size_bytes.to_string())
+}
+
+/// Renames a file, and fails if the new name exists.
+fn rename_to_new_name(from: &Path, to: &Path) -> io::Result<()> {
+    use rustix::fs::{CWD, RenameFlags, renameat_with};
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        // NFS refuses all flags.
+        Err(rustix::io::Errno::INVAL) => std::fs::hard_link(from, to).and_then(|()| std::fs::remove_file(from)),
+        result => Ok(result?),
+    }
 }
