@@ -13,12 +13,13 @@ pub mod receive;
 pub mod replaced;
 mod sharing;
 pub mod snapshot;
+pub mod trim;
 pub mod undo;
 
 pub use disk::{
     CloseError, CommandError, CreateError, DeleteError, Disk, DiskEvent, DiskRole, DiskSpec, ForgetHistoryError,
     Initial, LinkStream, LinkTls, MarkError, OpenError, PendingAnswer, PendingMark, ReplicaOwner, RestoreError,
-    RevertError, Reverted, SnapshotError,
+    RevertError, Reverted, Settling, SnapshotError, WhenDurable, Withheld,
 };
 pub use gate::Gate;
 pub use replaced::{PutBack, PutBackError};

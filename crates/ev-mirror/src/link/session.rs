@@ -12,6 +12,7 @@ use super::codec::{
     encode_hello, encode_refusal,
 };
 use crate::buffer::{BufferPool, IoBuffer};
+use crate::trim::Trim;
 
 /// Bytes that are received from the socket at once.
 const WINDOW_BYTES: usize = 256 << 10;
@@ -58,6 +59,9 @@ pub struct Session {
     sent: usize,
     /// The version to speak, once the partner has said its own.
     version: Option<LinkVersion>,
+    /// What a TRIM costs here, and on the partner once its hello has come.
+    trim: Trim,
+    partners_trim: Option<Trim>,
     /// Bytes of ciphertext that were queued, and that were sent, since nothing was left to be sent.
     queued_bytes: u64,
     sent_bytes: u64,
@@ -83,10 +87,24 @@ impl Session {
             sending: Vec::new(),
             sent: 0,
             version: None,
+            trim: Trim::Cheap,
+            partners_trim: None,
             queued_bytes: 0,
             sent_bytes: 0,
             sends: 0,
         }
+    }
+
+    /// Tells the partner what a TRIM costs here.
+    #[must_use]
+    pub fn with_trim(self, trim: Trim) -> Self {
+        Self { trim, ..self }
+    }
+
+    /// What a TRIM costs on the partner; `None` before the partner's hello.
+    #[must_use]
+    pub fn partners_trim(&self) -> Option<Trim> {
+        self.partners_trim
     }
 
     /// The version that both sides speak; `None` before the partner's hello.
@@ -140,6 +158,7 @@ impl Session {
                             return Err(SessionError::Refuse(refusal));
                         }
                     }
+                    self.partners_trim = Some(theirs.trim);
                     return Ok(Some((Message::Hello(theirs.hello), None)));
                 }
                 Some(Incoming::Refused(refusal)) => return Err(SessionError::Refused(refusal)),
@@ -184,7 +203,7 @@ impl Session {
         self.head.clear();
         let data = match message {
             Message::Hello(hello) => {
-                encode_hello(&LinkHello::new(self.identity, *hello), &mut self.head);
+                encode_hello(&LinkHello { trim: self.trim, ..LinkHello::new(self.identity, *hello) }, &mut self.head);
                 &[]
             }
             other => encode(other, data, &mut self.head),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 const READ: u16 = 0;
 const WRITE: u16 = 1;
 const FLUSH: u16 = 3;
+const TRIM: u16 = 4;
 const WRITE_ZEROES: u16 = 6;
 const FLAG_NO_HOLE: u16 = 2;
 /// How long the socket may take to appear.
@@ -87,6 +88,11 @@ impl Client {
     /// Writes zeroes, and wants their space to stay allocated.
     pub fn write_zeroes_allocated(&mut self, offset: u64, length: u32) {
         self.request_flagged(FLAG_NO_HOLE, WRITE_ZEROES, offset, length, &[]);
+        assert_eq!(self.reply().unwrap(), 0);
+    }
+
+    pub fn trim(&mut self, offset: u64, length: u32) {
+        self.request(TRIM, offset, length, &[]);
         assert_eq!(self.reply().unwrap(), 0);
     }
 

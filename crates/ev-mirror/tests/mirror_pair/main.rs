@@ -9,9 +9,11 @@ mod given;
 mod hanging;
 mod lost_writes;
 mod pair;
+mod pauses;
 mod real_clients;
 mod reflink;
 mod snapshots;
+mod trim;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

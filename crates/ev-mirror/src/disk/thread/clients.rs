@@ -237,11 +237,11 @@ impl Thread {
             }
             Request::Trim { extent, durability, reply } => {
                 let op = self.guest_op(client, Reply::Done(reply), None, 0);
-                self.guest_write(op, extent, WriteKind::Trim, durability);
+                self.guest_trim(op, extent, durability);
             }
             Request::Flush { reply } => {
                 let op = self.guest_op(client, Reply::Done(reply), None, 0);
-                self.input(Input::Flush { op });
+                self.in_order(|order, out| order.flush(op, out));
             }
             Request::BlockStatus { extent, reply } => {
                 let extents = self.allocation(extent);
@@ -253,9 +253,9 @@ impl Thread {
         }
     }
 
-    fn guest_write(&mut self, op: OpId, extent: Extent, kind: WriteKind, durability: Durability) {
+    pub(super) fn guest_write(&mut self, op: OpId, extent: Extent, kind: WriteKind, durability: Durability) {
         self.write_bytes += u64::from(extent.length);
-        self.input(Input::Write { op, write: Write { extent, kind, durability } });
+        self.in_order(|order, out| order.write(op, Write { extent, kind, durability }, out));
     }
 
     fn guest_op(&mut self, client: u32, reply: Reply, data: Option<IoBuffer>, bytes: u32) -> OpId {
@@ -284,7 +284,7 @@ impl Thread {
     }
 
     /// An input that only a coordinator takes; fails what it was about otherwise.
-    fn input(&mut self, input: Input) {
+    pub(super) fn input(&mut self, input: Input) {
         let now = ev_wire::lease::boot_time();
         match &mut self.engine {
             Engine::Coordinator(coordinator) => coordinator.step(now, input, &mut self.actions),
@@ -319,22 +319,20 @@ impl Thread {
     /// Whether a guest may hear of what was done. While it writes ahead, what it does with that knowledge is held where it would be
     /// seen; and whoever asks a replica is no guest yet.
     fn lets_out(&self) -> bool {
-        self.gate.is_open() || self.is_ahead() || matches!(self.engine, Engine::Replica(_))
+        let may = self.gate.is_open() || self.is_ahead() || matches!(self.engine, Engine::Replica(_));
+        may && !self.pausing.withholds_answers()
     }
 
     /// Ends an operation towards whoever asked for it. A guest hears of it only while the gate is open.
     pub fn conclude(&mut self, op: OpId, verdict: Verdict) {
         let Some(entry) = self.ops.get_mut(&op) else { return };
+        let ok = !matches!(verdict, Verdict::Failed);
         match std::mem::replace(&mut entry.origin, Origin::Engine) {
             Origin::Guest { client, reply, bytes } => {
-                self.requests -= 1;
-                self.request_bytes -= u64::from(bytes);
-                if self.held.is_empty() && self.lets_out() {
-                    self.answer(client, reply, verdict);
-                } else {
-                    self.held.push_back((client, reply, verdict));
-                }
+                self.answer_guest(client, reply, bytes, verdict);
+                self.in_order(|order, out| order.ended(op, ok, out));
             }
+            Origin::Barrier => self.in_order(|order, out| order.ended(op, ok, out)),
             Origin::Control(done) if matches!(verdict, Verdict::Done) => {
                 // At once: a partner that goes now has flushed, and later the log would have to name what it may lack.
                 self.coordinate(Input::Tidy);
@@ -349,6 +347,17 @@ impl Thread {
             Origin::Engine => {}
         }
         self.drop_op(op);
+    }
+
+    /// Answers a request of the guest as soon as the guest may hear of it.
+    pub(super) fn answer_guest(&mut self, client: u32, reply: Reply, bytes: u32, verdict: Verdict) {
+        self.requests -= 1;
+        self.request_bytes -= u64::from(bytes);
+        if self.held.is_empty() && self.lets_out() {
+            self.answer(client, reply, verdict);
+        } else {
+            self.held.push_back((client, reply, verdict));
+        }
     }
 
     /// Lets out what waited for the gate.

@@ -9,6 +9,7 @@ use ev_core::mirror::{Required, SnapshotMark, Standstill};
 
 use super::super::epochs::MarkError;
 use super::super::link::LinkStream;
+use super::super::pauses::PauseStep;
 use super::super::snapshots::SnapshotError;
 use super::super::spec::DiskRole;
 use crate::replaced::{PutBack, PutBackError};
@@ -38,6 +39,7 @@ pub enum Command {
         epoch: Epoch,
         marked: SyncSender<Result<(), MarkError>>,
     },
+    Pause(PauseStep),
     EndAhead,
     WasAhead,
     ApplyEpoch {

@@ -11,6 +11,7 @@ use super::ring::Tag;
 use super::{Origin, Thread};
 use crate::buffer::IoBuffer;
 use crate::link::codec::HASH_BLOCK_BYTES;
+use crate::trim::Trim;
 
 /// Zeroes are written in parts of this size where the file system can't make them itself. One request can be 4 GiB long.
 const ZEROES_BYTES_MAX: u32 = 1 << 20;
@@ -215,6 +216,10 @@ impl Thread {
         match local.stage {
             // A file system or device without holes: write the zeroes.
             Stage::Allocate { write } if unsupported => {
+                if write.kind == WriteKind::Trim {
+                    // A drive can name a command and refuse it all the same.
+                    self.store.trim = Trim::Writes;
+                }
                 local.stage = Stage::Zeroes { write };
                 local.scratch = Some(IoBuffer::new(length(write.extent.length.min(ZEROES_BYTES_MAX))));
                 self.submit_local(slot)

@@ -16,6 +16,7 @@ mod local;
 mod lookout;
 mod metadata;
 mod partner;
+mod pauses;
 mod rest;
 mod ring;
 mod room;
@@ -23,6 +24,7 @@ mod slots;
 mod snapshots;
 mod store;
 mod telling;
+mod trim;
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -48,6 +50,7 @@ use self::local::Local;
 use self::lookout::Lookout;
 use self::metadata::MetadataWrites;
 use self::partner::Link;
+use self::pauses::Pausing;
 use self::rest::Rest;
 use self::ring::{Completion, Ring, Tag};
 use self::room::Shortage;
@@ -85,6 +88,8 @@ enum Origin {
     Control(SyncSender<bool>),
     /// The AM wants to know when it is done, and nothing else.
     Sync(SyncSender<bool>),
+    /// A flush that later writes wait for. The guest has its answer already, or has not asked for it.
+    Barrier,
     Engine,
 }
 
@@ -137,6 +142,7 @@ pub struct Thread {
     /// Marks that the engine has not answered yet.
     marking: VecDeque<Marking>,
     snapshots: Snapshots,
+    pausing: Pausing,
     /// The guest that this process takes up may have been answered ahead of the partner.
     was_ahead: bool,
     /// The instance of the partner's replica on which the guest relies, as the run folder has it.
@@ -214,6 +220,7 @@ impl Thread {
             tidying: Vec::new(),
             marking: VecDeque::new(),
             snapshots: Snapshots::default(),
+            pausing: Pausing::default(),
             was_ahead: false,
             relied_on: instance::relied_on(&spec),
             kept_events: VecDeque::new(),
@@ -246,6 +253,7 @@ impl Thread {
             self.pump_clients()?;
             self.pump_link()?;
             self.write_inline()?;
+            self.tend_pause();
             if !self.actions.is_empty() {
                 // A send that failed has told the engine something.
                 continue;
@@ -339,6 +347,7 @@ impl Thread {
             Command::Sync(done) => self.flush_for(Origin::Sync(done)),
             Command::End => self.end(),
             Command::MarkEpoch { session, epoch, marked } => self.mark_epoch(session, epoch, marked),
+            Command::Pause(step) => self.pause_step(step),
             Command::EndAhead => self.coordinate(Input::EndAhead),
             Command::WasAhead => self.was_ahead = true,
             Command::ApplyEpoch { session, epoch } => self.tell_replica(ReplicaInput::ApplyEpoch { session, epoch }),
@@ -406,6 +415,7 @@ impl Thread {
         if !(self.engine.is_idle() && self.locals.is_empty() && !self.metadata.are_under_way()) {
             return Ok(());
         }
+        self.pausing.reset();
         self.abandon_ops();
         let local = self.take_local();
         self.actions.clear();
@@ -442,6 +452,10 @@ impl Thread {
             }
         };
         self.note_reliance()?;
+        if was_ahead && matches!(role, DiskRole::Coordinator { .. }) {
+            // The earlier process may have answered a flush that it did not finish.
+            self.flush_as_barrier();
+        }
         self.role_set = true;
         self.serve(matches!(role, DiskRole::Coordinator { .. } | DiskRole::Replica { .. }));
         self.asked_for_link = None;

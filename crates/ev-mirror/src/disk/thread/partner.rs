@@ -93,7 +93,7 @@ impl Thread {
         self.link = Some(Link {
             number: self.link_number,
             socket: stream.socket,
-            session: Session::new(tls, self.identity()),
+            session: Session::new(tls, self.identity()).with_trim(self.store.trim),
             peer: stream.peer,
             receiving: false,
             sending: false,

@@ -15,6 +15,7 @@ use crate::cache;
 use crate::link::codec::HASH_BLOCK_BYTES;
 use crate::metadata::{KeptState, MapStore, MetadataFile, Page, PageWrite, Superblock};
 use crate::sharing;
+use crate::trim::Trim;
 use crate::undo::{self, Undo, UndoError, UndoIdentity, UndoPaths};
 
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub struct Store {
     direct: Option<File>,
     /// Whether copies for snapshots can share its blocks.
     shares_blocks: bool,
+    pub trim: Trim,
     metadata: MetadataFile,
     maps: MapStore,
     spec: DiskSpec,
@@ -69,6 +71,7 @@ impl Store {
         // The path that a person has named can be a device, or a link to another file system.
         let shares_blocks = spec.owner == ReplicaOwner::Evenkeel && sharing::can_share(&spec.replica, &spec.home);
         let mut store = Self {
+            trim: Trim::of(&replica),
             replica,
             direct,
             shares_blocks,

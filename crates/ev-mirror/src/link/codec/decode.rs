@@ -328,5 +328,5 @@ fn hello(body: &[u8], bad_value: FrameError) -> Result<LinkHello, FrameError> {
     if newest < LinkVersion::OLDEST || oldest > LinkVersion::NEWEST {
         return Err(FrameError::Version { oldest, newest });
     }
-    HelloRecord::read_from_prefix(body).ok().and_then(|(record, _)| record.decode()).ok_or(bad_value)
+    HelloRecord::read_from_prefix(body).ok().and_then(|(record, rest)| record.decode(rest)).ok_or(bad_value)
 }

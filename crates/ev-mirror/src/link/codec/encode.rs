@@ -6,12 +6,15 @@ use ev_core::mirror::{
 use zerocopy::{Immutable, IntoBytes};
 
 use super::frame::{self, AckRecord, EpochRecord, FrameHeader, HistoryRecord, Kind, SnapshotRecord};
-use super::hello::{HelloRecord, LinkHello, Refusal, RefusalRecord};
+use super::hello::{FLAG_TRIM_WRITES, HelloRecord, LinkHello, Refusal, RefusalRecord};
 use super::{ACKS_MAX, COPY_ZEROES_BYTES_MAX, DATA_BYTES_MAX, HASH_BLOCKS_MAX, REGION_WORDS_MAX};
+use crate::trim::Trim;
 
 /// Appends a side's first frame.
 pub fn encode_hello(hello: &LinkHello, head: &mut Vec<u8>) {
-    control(FrameHeader::new(Kind::Hello), HelloRecord::from(hello).as_bytes(), head);
+    let mut body = HelloRecord::from(hello).as_bytes().to_vec();
+    body.extend((hello.trim == Trim::Writes).then_some(FLAG_TRIM_WRITES));
+    control(FrameHeader::new(Kind::Hello), &body, head);
 }
 
 /// Appends why the other side's hello cannot be worked with.

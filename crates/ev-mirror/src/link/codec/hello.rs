@@ -7,6 +7,7 @@ use zerocopy::byteorder::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::metadata::{health_from_number, health_number};
+use crate::trim::Trim;
 
 /// Versions of the link's protocol.
 ///
@@ -45,6 +46,8 @@ pub struct LinkHello {
     pub identity: LinkIdentity,
     /// What the engine says.
     pub hello: Hello,
+    /// An older program does not say it, and counts as [`Trim::Cheap`].
+    pub trim: Trim,
 }
 
 /// Why two sides cannot work together. `ours` is the refusing side.
@@ -80,7 +83,7 @@ impl LinkHello {
     /// With this program's versions.
     #[must_use]
     pub fn new(identity: LinkIdentity, hello: Hello) -> Self {
-        Self { newest: LinkVersion::NEWEST, oldest: LinkVersion::OLDEST, identity, hello }
+        Self { newest: LinkVersion::NEWEST, oldest: LinkVersion::OLDEST, identity, hello, trim: Trim::Cheap }
     }
 }
 
@@ -133,6 +136,9 @@ pub(super) struct HelloRecord {
     epochs: U32,
 }
 
+/// In a byte of flags after the [`HelloRecord`]. The byte is left out if it is 0, and older programs ignore it.
+pub(super) const FLAG_TRIM_WRITES: u8 = 1;
+
 /// Body of a refusal, with what the reason's text needs.
 #[derive(FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned, Clone, Copy)]
 #[repr(C)]
@@ -145,7 +151,7 @@ pub(super) struct RefusalRecord {
 
 impl From<&LinkHello> for HelloRecord {
     fn from(from: &LinkHello) -> Self {
-        let LinkHello { newest, oldest, identity, hello } = from;
+        let LinkHello { newest, oldest, identity, hello, trim: _ } = from;
         Self {
             newest: newest.0.into(),
             oldest: oldest.0.into(),
@@ -166,8 +172,8 @@ impl From<&LinkHello> for HelloRecord {
 }
 
 impl HelloRecord {
-    /// `None`: something that this version does not know.
-    pub(super) fn decode(&self) -> Option<LinkHello> {
+    /// `appended` are the bytes after the record. `None`: something that this version does not know.
+    pub(super) fn decode(&self, appended: &[u8]) -> Option<LinkHello> {
         let health: Health = health_from_number(self.health.get())?;
         let epochs = match self.epochs.get() {
             0 => Epochs::None,
@@ -192,6 +198,11 @@ impl HelloRecord {
                 generation: Generation(self.generation.get()),
                 replica: ReplicaInfo { health, history },
                 epochs,
+            },
+            trim: if appended.first().is_some_and(|flags| flags & FLAG_TRIM_WRITES != 0) {
+                Trim::Writes
+            } else {
+                Trim::Cheap
             },
         })
     }

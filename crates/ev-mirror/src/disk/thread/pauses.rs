@@ -1,0 +1,107 @@
+//! Carries out what `ev_core::mirror::pause` decides about the guest's writes and flushes.
+
+use std::sync::mpsc::SyncSender;
+
+use ev_core::mirror::pause::{PauseAction, Pauses};
+use ev_core::mirror::{Input, OpId};
+
+use super::clients::Verdict;
+use super::engine::Engine;
+use super::{Op, Origin, Thread};
+use crate::disk::pauses::{PauseStep, WhenDurable, Withheld};
+
+/// The order of requests around pauses, and the callers that wait for it.
+#[derive(Default)]
+pub struct Pausing {
+    order: Pauses,
+    actions: Vec<PauseAction>,
+    ready: Option<SyncSender<Withheld>>,
+    /// The disk must be flushed before it is ready.
+    wants_flush: bool,
+    when_durable: Vec<WhenDurable>,
+}
+
+impl Pausing {
+    pub fn withholds_answers(&self) -> bool {
+        self.order.withholds_answers()
+    }
+
+    /// Forgets everything, because the disk's role ends.
+    pub fn reset(&mut self) {
+        let ended = std::mem::take(self);
+        match ended.order.durable() {
+            // They can belong to the next role.
+            Some(true) => self.when_durable = ended.when_durable,
+            Some(false) | None => ended.when_durable.into_iter().for_each(|then| then(false)),
+        }
+    }
+}
+
+impl Thread {
+    pub fn pause_step(&mut self, step: PauseStep) {
+        match step {
+            PauseStep::Settle { flush, ready } => {
+                self.pausing.order.settle();
+                (self.pausing.ready, self.pausing.wants_flush) = (Some(ready), flush);
+            }
+            // A failed replica sends no flush to the standby, so the pause must not end before the flush does.
+            PauseStep::Stop if self.engine.local().is_failed() => self.pausing.order.resume(),
+            PauseStep::Stop => self.in_order(Pauses::stop),
+            PauseStep::Resume => self.pausing.order.resume(),
+            PauseStep::WhenDurable(then) => self.pausing.when_durable.push(then),
+        }
+    }
+
+    /// Tells the order of an event, and carries out what follows.
+    pub fn in_order(&mut self, event: impl FnOnce(&mut Pauses, &mut Vec<PauseAction>)) {
+        let mut actions = std::mem::take(&mut self.pausing.actions);
+        event(&mut self.pausing.order, &mut actions);
+        for action in actions.drain(..) {
+            match action {
+                PauseAction::Write(op, write) => self.input(Input::Write { op, write }),
+                PauseAction::Flush(op) => self.input(Input::Flush { op }),
+                PauseAction::AnswerEarly(op) => self.answer_early(op),
+                PauseAction::Skip(op) => {
+                    self.answer_early(op);
+                    self.drop_op(op);
+                }
+            }
+        }
+        self.pausing.actions = actions;
+    }
+
+    fn answer_early(&mut self, op: OpId) {
+        let Some(entry) = self.ops.get_mut(&op) else { return };
+        if let Origin::Guest { client, reply, bytes } = std::mem::replace(&mut entry.origin, Origin::Barrier) {
+            self.answer_guest(client, reply, bytes, Verdict::Done);
+        }
+    }
+
+    /// Flushes the disk before any later write.
+    pub fn flush_as_barrier(&mut self) {
+        self.next_op += 1;
+        let op = OpId(self.next_op);
+        self.ops.insert(op, Op { data: None, origin: Origin::Barrier, busy: false, over: false });
+        self.in_order(|order, out| order.barrier(op, out));
+    }
+
+    /// Answers the callers whose wait is over.
+    pub fn tend_pause(&mut self) {
+        let is_idle = self.requests == 0 && self.pausing.withholds_answers();
+        if is_idle && std::mem::take(&mut self.pausing.wants_flush) && matches!(self.engine, Engine::Coordinator(_)) {
+            self.flush_as_barrier();
+        }
+        if is_idle
+            && self.pausing.order.is_idle_now()
+            && let Some(ready) = self.pausing.ready.take()
+        {
+            let _ = ready.try_send(if self.held.is_empty() { Withheld::Nothing } else { Withheld::Answers });
+        }
+        // After `was_ahead`, the first role begins with a barrier.
+        if !self.was_ahead
+            && let Some(ok) = self.pausing.order.durable()
+        {
+            self.pausing.when_durable.drain(..).for_each(|then| then(ok));
+        }
+    }
+}
