@@ -24,6 +24,8 @@ pub enum Step {
     ActiveBeforeStop,
     /// The guest stands still, and its devices are saved.
     ActiveDevicesSaved,
+    /// The checkpoint is taken. If this step is armed, the guest stays stopped for good, and the program continues: see [`takes`].
+    ActiveLeavesGuestStopped,
     /// The epoch's pages are sent, its end is not.
     ActiveSending,
     /// All of the epoch is sent.
@@ -70,26 +72,25 @@ impl Step {
 
 /// To be called where a program comes to this step.
 pub fn reach(step: Step) {
-    if cfg!(debug_assertions) {
-        static FOLDER: OnceLock<Option<OsString>> = OnceLock::new();
-        if let Some(folder) = FOLDER.get_or_init(|| std::env::var_os(FOLDER_VARIABLE)) {
-            stop_if_armed(&Failpoint::new(folder, step));
-        }
+    if takes(step) {
+        let _ = kill_process(getpid(), Signal::STOP);
     }
 }
 
-fn stop_if_armed(failpoint: &Failpoint) {
-    let pid = getpid();
-    let taken = failpoint.armed.with_extension(pid.as_raw_nonzero().to_string());
+/// Whether the step is armed, for steps at which a program does something else than stopping. It is armed no longer afterwards.
+#[must_use]
+pub fn takes(step: Step) -> bool {
+    static FOLDER: OnceLock<Option<OsString>> = OnceLock::new();
+    let folder = || FOLDER.get_or_init(|| std::env::var_os(FOLDER_VARIABLE)).as_ref();
+    cfg!(debug_assertions) && folder().is_some_and(|folder| take(&Failpoint::new(folder, step)))
+}
+
+fn take(failpoint: &Failpoint) -> bool {
+    let pid = getpid().as_raw_nonzero().to_string();
+    let taken = failpoint.armed.with_extension(&pid);
     // Of several programs or threads at the same step one gets the file.
-    if fs::rename(&failpoint.armed, &taken).is_err() {
-        return;
-    }
-    let told =
-        fs::write(&taken, pid.as_raw_nonzero().to_string()).and_then(|()| fs::rename(&taken, &failpoint.reached));
-    if told.is_ok() {
-        let _ = kill_process(pid, Signal::STOP);
-    }
+    fs::rename(&failpoint.armed, &taken).is_ok()
+        && fs::write(&taken, pid).and_then(|()| fs::rename(&taken, &failpoint.reached)).is_ok()
 }
 
 /// The test's view of one step on one host.
@@ -129,7 +130,8 @@ impl Failpoint {
     }
 
     /// The process that stops there, or has done so.
-    fn taken_by(&self) -> Option<Pid> {
+    #[must_use]
+    pub fn taken_by(&self) -> Option<Pid> {
         Pid::from_raw(fs::read_to_string(&self.reached).ok()?.parse().ok()?)
     }
 

@@ -133,7 +133,18 @@ type Answer<T, E> = oneshot::Sender<Result<T, E>>;
 /// wherever else something of the guest passes. It must be quick, as it is part of the pause.
 pub type AtStop = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
 
+/// Is told of each pause, on the capture's thread. QEMU waits for its disks when it stops a guest, so their server must know.
+pub trait AroundPause: Send + fmt::Debug {
+    /// The guest still runs. This may block until a pause can be short.
+    fn before(&mut self);
+    /// QEMU has been told to stop the guest.
+    fn stopping(&mut self);
+    /// The pause is over, or did not come about. Follows each call of [`Self::before`].
+    fn after(&mut self);
+}
+
 enum Request {
+    Around(Box<dyn AroundPause>, Answer<(), CaptureError>),
     Precopy(EpochBuffer, Answer<(EpochBuffer, PassReport), CaptureError>),
     PrecopyStanding(EpochBuffer, PartlyDone, Duration, Answer<(EpochBuffer, PartlyDone, PassReport), CaptureError>),
     Brake(Duration, Answer<(), CaptureError>),
@@ -181,6 +192,14 @@ impl Capture {
         let layout = self.tracker.memory().layout();
         let pages = Staging::new(&layout, self.threads).map_err(|source| CaptureError::Room { source })?;
         Ok(EpochBuffer { pages, device_state: Vec::with_capacity(DEVICE_STATE_BYTES_USUAL) })
+    }
+
+    /// Tells `around` of all later pauses.
+    ///
+    /// # Errors
+    /// The capture is of no use any more.
+    pub async fn around_pauses(&mut self, around: Box<dyn AroundPause>) -> Result<(), CaptureError> {
+        self.ask(|answer| Request::Around(around, answer)).await.ok_or(CaptureError::Incomplete)?
     }
 
     /// A pass while the guest runs, so that the pause finds less.
@@ -243,6 +262,10 @@ fn serve(mut checkpointer: Checkpointer, requests: &Receiver<Request>) {
     DirectQmp::prepare_thread();
     while let Ok(request) = requests.recv() {
         let heard = match request {
+            Request::Around(around, answer) => {
+                checkpointer.set_around(around);
+                answer.send(Ok(())).is_ok()
+            }
             Request::Precopy(mut epoch, answer) => {
                 let report = checkpointer.precopy(&mut epoch);
                 answer.send(report.map(|report| (epoch, report))).is_ok()

@@ -5,10 +5,12 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ev_failpoint::{Step, reach};
+use ev_failpoint::{Step, reach, takes};
 use serde_json::Value;
 
-use super::capture::{AtStop, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes};
+use super::capture::{
+    AroundPause, AtStop, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes,
+};
 use super::saving::Saving;
 use super::stream::{DEVICE_STATE_BYTES_MAX, StateError, check_state};
 use crate::qmp::{Awaited, DirectQmp, EventKind, QmpError, READ_TIME, run_state};
@@ -35,6 +37,9 @@ pub(super) struct Checkpointer {
     completeness: Completeness,
     /// QEMU's page faults right before the last thing that was done, which was a pass over the whole memory.
     before_pass: Option<FaultCount>,
+    around: Option<Box<dyn AroundPause>>,
+    /// A test compares the guest's memory with the standby's: see [`Step::ActiveLeavesGuestStopped`].
+    stays_stopped: bool,
 }
 
 /// What a pause found, beside what it put into the buffer.
@@ -59,7 +64,34 @@ fn scan_error(source: io::Error) -> PassError {
 impl Checkpointer {
     pub(super) fn new(qmp: DirectQmp, save: DirectQmp, tracker: Arc<RamTracker>) -> Result<Self, QmpError> {
         let save = Saving::new(save, &tracker)?;
-        Ok(Self { qmp, save, tracker, completeness: Completeness::Whole, before_pass: None })
+        Ok(Self {
+            qmp,
+            save,
+            tracker,
+            completeness: Completeness::Whole,
+            before_pass: None,
+            around: None,
+            stays_stopped: false,
+        })
+    }
+
+    pub(super) fn set_around(&mut self, around: Box<dyn AroundPause>) {
+        self.around = Some(around);
+    }
+
+    /// Runs `pause`, which must call [`Self::stopping`] when it has told QEMU to stop.
+    fn announced<T>(&mut self, pause: impl FnOnce(&mut Self) -> T) -> T {
+        while self.stays_stopped {
+            std::thread::park();
+        }
+        self.around.iter_mut().for_each(|around| around.before());
+        let outcome = pause(self);
+        self.around.iter_mut().for_each(|around| around.after());
+        outcome
+    }
+
+    fn stopping(&mut self) {
+        self.around.iter_mut().for_each(|around| around.stopping());
     }
 
     /// What was handed out reached nobody.
@@ -110,9 +142,15 @@ impl Checkpointer {
 
     /// Stops the guest for as long as `work` takes.
     fn standing<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, CaptureError>) -> Result<T, CaptureError> {
+        self.announced(|checkpointer| checkpointer.stop_for(work))
+    }
+
+    fn stop_for<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, CaptureError>) -> Result<T, CaptureError> {
         self.qmp.forget()?;
         let stop = self.qmp.write_most("stop", &Value::Null)?;
+        std::thread::sleep(READ_TIME);
         self.qmp.finish("stop")?;
+        self.stopping();
         let awaited =
             |id, command| Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline: Instant::now() + PAUSE_TIME_MAX };
         let mut heard_stop = false;
@@ -137,7 +175,9 @@ impl Checkpointer {
         at_stop: &AtStop,
     ) -> Result<Checkpoint, NotTaken> {
         let order = |before_pass| Order { copying_max, at_stop, before_pass };
-        let taken = self.begin().and_then(|before_pass| self.pause(&mut epoch, &order(before_pass)));
+        let taken = self
+            .begin()
+            .and_then(|before_pass| self.announced(|checkpointer| checkpointer.pause(&mut epoch, &order(before_pass))));
         match taken {
             Ok(Taken { pause_pages, looked, times, stopped_at }) => {
                 self.completeness = Completeness::Whole;
@@ -162,6 +202,7 @@ impl Checkpointer {
         let deadline = start + PAUSE_TIME_MAX;
         let awaited = |id, command, deadline| Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline };
         let cont = self.qmp.finish_and_write_most("cont")?;
+        self.stopping();
         // QEMU says so before it answers, and only if the guest ran.
         let mut heard_stop = false;
         let stopped =
@@ -173,6 +214,13 @@ impl Checkpointer {
         let taken = match stopped {
             Ok(_) => self.take(epoch, order, start),
             Err(error) => Err(error.into()),
+        };
+        let taken = match taken {
+            Ok(Some(taken)) if takes(Step::ActiveLeavesGuestStopped) => {
+                self.stays_stopped = true;
+                return Ok(taken);
+            }
+            other => other,
         };
         // In any case: also a `stop` that was not answered will be carried out, and this after it.
         self.qmp.finish("cont")?;

@@ -1,5 +1,6 @@
 //! The task: tells the engine what happens, and does what it wants.
 
+mod pausing;
 mod streams;
 
 use std::collections::VecDeque;
@@ -7,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use ev_checkpoint::{Cut, LaneMessage, MemoryStream, ShipNotice, Shipper};
-use ev_core::checkpoint::{Action, Epoch, Event, Output, PaceLimits, Phase, Primary, Proposal, Session};
+use ev_core::checkpoint::{Action, Epoch, Event, Output, PaceLimits, Phase, Primary, Proposal, Session, Standing};
 use ev_core::report::{Level3Report, Level3State};
 use ev_failpoint::{Step, reach};
 use ev_mirror::gate::Gate;
@@ -17,8 +18,9 @@ use ev_wire::lease::boot_time;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 
+use super::pauses::DiskPauses;
 use super::snapshot::SnapshotOrders;
-use super::work::{self, Captured, Done, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
+use super::work::{self, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
 use super::{ActiveNotice, ActiveSpec, Order, Origin, Wish};
 use crate::checkpoint::lane::{Lane, LaneEvent};
 use crate::checkpoint::stats::{Board, Stats};
@@ -68,6 +70,10 @@ pub struct Driver {
     stats: Stats,
     turn: Turn,
     snapshots: SnapshotOrders,
+    /// The standby was quicker than this host's disks. The engine ignores a confirmation of an epoch that it believes to be running.
+    early_confirmation: Option<Event>,
+    /// The newest record, while it must not free frames, because flushes of an earlier process may be unfinished.
+    withheld_record: Option<Standing>,
 }
 
 impl Driver {
@@ -88,6 +94,7 @@ impl Driver {
         let now = Instant::now();
         let stats = Stats::new(spec.blackout);
         let turn = Turn::new(spec.limits.who.clone());
+        let withheld_record = (spec.origin == Origin::TakenUp).then_some(Standing::MayGoOn);
         Self {
             spec,
             engine,
@@ -116,11 +123,16 @@ impl Driver {
             stats,
             turn,
             snapshots: SnapshotOrders::default(),
+            early_confirmation: None,
+            withheld_record,
         }
     }
 
     /// Runs until the AM lets go of it.
     pub async fn run(mut self, mut orders: mpsc::Receiver<Order>) {
+        if self.withheld_record.is_some() {
+            self.finish_earlier_flushes();
+        }
         loop {
             let tick = self.tick_time();
             tokio::select! {
@@ -131,6 +143,7 @@ impl Driver {
                 Some(inner) = self.done.recv() => match inner {
                     Inner::Lane(event) => self.on_lane(event),
                     Inner::Done(session, done) => self.on_done(session, done),
+                    Inner::TakenUp => self.withheld_record.take().into_iter().for_each(|standing| self.record(standing)),
                 },
                 Some(notice) = self.shipped.recv() => self.on_ship(notice),
                 () = self.waits.notified() => {
@@ -217,7 +230,7 @@ impl Driver {
             Order::Wish(wish) => self.wish = wish,
             Order::Record { standing, is_moving } => {
                 self.is_moving = is_moving;
-                self.tell(Event::Record(standing));
+                self.record(standing);
             }
             Order::Disks(disks) => self.spec.disks = disks,
             Order::Limits(limits) => self.spec.limits = limits,
@@ -242,6 +255,16 @@ impl Driver {
                 }
             }
         }
+    }
+
+    fn record(&mut self, standing: Standing) {
+        if let Some(withheld) = &mut self.withheld_record {
+            *withheld = standing;
+            if standing == Standing::Nothing {
+                return;
+            }
+        }
+        self.tell(Event::Record(standing));
     }
 
     fn end_because(&mut self, why: &str) {
@@ -276,7 +299,9 @@ impl Driver {
                 if epoch > Epoch::FIRST {
                     reach(Step::ActiveConfirmed);
                 }
-                self.tell(Event::Confirmed { session, epoch, echo });
+                let confirmed = Event::Confirmed { session, epoch, echo };
+                self.early_confirmation = (epoch == self.engine.running()).then_some(confirmed);
+                self.tell(confirmed);
             }
             LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
                 if self.work.as_ref().is_some_and(|work| work.session == session) {
@@ -340,102 +365,6 @@ impl Driver {
                 return;
             }
         }
-        self.work_on();
-    }
-
-    /// Begins what waits, if it can be.
-    fn work_on(&mut self) {
-        let Some(work) = &mut self.work else { return };
-        let Some((pending, capture, buffer)) = work.next() else {
-            if matches!(work.pending, Some(Pending::Checkpoint(_))) {
-                reach(Step::ActiveCaptureWaits);
-            }
-            return;
-        };
-        let (session, inner) = (work.session, self.inner.clone());
-        match pending {
-            Pending::Pass => {
-                tokio::spawn(async move {
-                    let done = work::pass(capture, buffer).await;
-                    let _ = inner.send(Inner::Done(session, done)).await;
-                });
-            }
-            Pending::Checkpoint(epoch) => {
-                let snapshot = self.snapshots.at_end_of(epoch);
-                let (passes, at_stop) = (work.passes_ahead(), work.at_stop(&self.spec.hold, epoch, snapshot));
-                let blackout = self.spec.limits.blackout;
-                let guest = self.spec.guest.clone();
-                tokio::spawn(async move {
-                    let done = work::checkpoint(capture, buffer, epoch, passes, blackout, at_stop).await;
-                    if matches!(done, Done::Captured(_, Err(_))) && work::has_died(&guest).await {
-                        tracing::warn!(%epoch, "QEMU died; the standby has what was confirmed");
-                        return;
-                    }
-                    let _ = inner.send(Inner::Done(session, done)).await;
-                });
-            }
-        }
-    }
-
-    /// Slows the guest, if nothing else is done with it now.
-    fn brake(&mut self) {
-        let Some(work) = self.work.as_mut().filter(|work| work.pending.is_none()) else {
-            return self.tell(Event::Braked);
-        };
-        let Some(capture) = work.capture.take() else { return self.tell(Event::Braked) };
-        let (session, inner, blackout) = (work.session, self.inner.clone(), self.spec.limits.blackout);
-        tokio::spawn(async move {
-            let done = work::brake(capture, blackout).await;
-            let _ = inner.send(Inner::Done(session, done)).await;
-        });
-    }
-
-    fn on_done(&mut self, session: Session, done: Done) {
-        let current = self.work.as_ref().is_some_and(|work| work.session == session);
-        match done {
-            Done::Started(started) if current => self.started(started),
-            Done::Passed(passed) if current => self.passed(passed),
-            Done::Captured(epoch, Ok(Captured { capture, checkpoint, stood_still })) => {
-                let pause = checkpoint.times.running;
-                tracing::trace!(%epoch, pages = checkpoint.epoch.pages.copies(), times = ?checkpoint.times, "captured");
-                if let Some(lane) = &self.lane {
-                    let reading = boot_time().before(checkpoint.stopped_at.elapsed());
-                    lane.send(LaneMessage::Stopped { session, epoch, reading });
-                }
-                self.stats.paused(epoch, pause);
-                self.stats.stood_still(stood_still);
-                if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
-                    work.capture = Some(capture);
-                    work.last_pages = checkpoint.epoch.pages.copies();
-                    let sent = work.shipper.as_ref().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
-                    if !matches!(sent, Some(Ok(()))) {
-                        self.unlink("what was captured could not be sent");
-                    }
-                }
-                self.tell(Event::Captured { epoch, pause });
-                if self.spec.hold.has_waited(self.engine.running()) {
-                    // It began to wait before the engine knew of this epoch.
-                    self.output_waits = true;
-                    self.tell(Event::OutputWaits);
-                }
-            }
-            Done::Braked(capture, braked) => self.braked(session, capture, braked),
-            // Also of a session that is over: the engine waits for the end of the pause.
-            Done::Captured(_, Err(why)) => self.failed(&why),
-            Done::Started(_) | Done::Passed(_) => {}
-        }
-    }
-
-    /// A guest that could not be slowed runs on: the next checkpoint finds out whether anything is wrong with it.
-    fn braked(&mut self, session: Session, capture: Capture, braked: Result<Duration, String>) {
-        if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
-            work.capture = Some(capture);
-        }
-        match braked {
-            Ok(time) => self.stats.stood_still(time),
-            Err(why) => tracing::warn!(why, "the guest was not slowed"),
-        }
-        self.tell(Event::Braked);
         self.work_on();
     }
 
@@ -555,8 +484,9 @@ impl Driver {
         };
         self.work = Some(Work::new(session, disks));
         let (guest, inner) = (self.spec.guest.clone(), self.inner.clone());
+        let pauses = DiskPauses::new(self.spec.disks.clone(), Arc::clone(&self.spec.hold));
         tokio::spawn(async move {
-            let done = work::start(guest).await;
+            let done = work::start(guest, pauses).await;
             let _ = inner.send(Inner::Done(session, done)).await;
         });
     }

@@ -4,6 +4,7 @@
 //! `driver` carries out what the engine decides, `work` is what one session consists of.
 
 mod driver;
+mod pauses;
 mod snapshot;
 mod work;
 

@@ -15,6 +15,7 @@ use ev_vm::Guest;
 use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, Processors};
 use ev_vm::ram::{PartlyDone, PassReport};
 
+use super::pauses::DiskPauses;
 use super::snapshot::Marking;
 use crate::checkpoint::lane::LaneEvent;
 
@@ -86,6 +87,11 @@ pub enum Done {
     Braked(Capture, Result<Duration, String>),
     /// The capture comes back if it is of further use.
     Captured(Epoch, Result<Captured, String>),
+    /// Follows a checkpoint that was captured: the flushes of its pause are done on this host.
+    Durable {
+        epoch: Epoch,
+        pause: Duration,
+    },
 }
 
 pub struct Captured {
@@ -99,6 +105,8 @@ pub struct Captured {
 pub enum Inner {
     Lane(LaneEvent),
     Done(Session, Done),
+    /// The flushes that an earlier process may have answered early are done.
+    TakenUp,
 }
 
 impl From<LaneEvent> for Inner {
@@ -166,7 +174,9 @@ impl Work {
             }
             let marked = mark(&disks, session, epoch);
             if marked.is_ok() {
-                hold.hold_from(epoch.next());
+                if !hold.is_held() {
+                    hold.hold_from(epoch.next());
+                }
             } else {
                 // Those that write ahead already are brought in step anew.
                 disks.iter().try_for_each(|(_, disk)| disk.end_ahead()).map_err(io::Error::other)?;
@@ -184,14 +194,15 @@ fn mark(disks: &[(DiskId, Arc<Disk>)], session: Session, epoch: Epoch) -> io::Re
 }
 
 /// Begins to note what the guest writes.
-pub async fn start(guest: Guest) -> Done {
+pub async fn start(guest: Guest, pauses: DiskPauses) -> Done {
     let begun = async {
         let version = async { guest.qmp().await?.version().await };
         let version = version.await.map_err(|error| error.to_string())?.to_string();
         let devices = guest.devices().await.map_err(|error| error.to_string())?;
         let processors = Processors::of(&guest).await.map_err(|error| error.to_string())?;
         let prepared = tokio::task::spawn_blocking(move || prepare(&guest)).await.map_err(|error| error.to_string())?;
-        let (capture, buffers) = prepared.map_err(|error| error.to_string())?;
+        let (mut capture, buffers) = prepared.map_err(|error| error.to_string())?;
+        capture.around_pauses(Box::new(pauses)).await.map_err(|error| error.to_string())?;
         Ok(Started { capture, processors, buffers, version, devices })
     };
     Done::Started(begun.await)
