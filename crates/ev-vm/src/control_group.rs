@@ -18,6 +18,7 @@ use crate::spec::GuestSpec;
 /// What `<parent>` must be able to divide.
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 const KEEPER: &str = "keeper";
+const SWAP_LIMIT: &str = "memory.swap.max";
 /// The systemd unit that has the control groups of all QEMUs. It is not that of evd: systemd can't start a service again whose group divides
 /// its resources among processes that are still running (ADR 33).
 const UNIT: &str = "evenkeel-guests.service";
@@ -162,7 +163,26 @@ pub(crate) fn create(parent: &Path, spec: &GuestSpec) -> io::Result<File> {
     for (name, limit) in limits(spec.memory_bytes(), spec.vcpus.into()) {
         write(&group, name, &limit.to_string())?;
     }
+    forbid_swap(&group)?;
     OpenOptions::new().write(true).open(group.join("cgroup.procs"))
+}
+
+/// A standby's memory is not used until the takeover, so Linux would swap it first.
+fn forbid_swap(group: &Path) -> io::Result<()> {
+    match write(group, SWAP_LIMIT, "0") {
+        // This kernel has no swap, or does not count it.
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Whether Linux may swap the memory of this process, because no control group forbids it.
+#[must_use]
+pub fn may_be_swapped(process: u32) -> bool {
+    let texts = read("/proc/self/mountinfo").and_then(|mounts| Ok((mounts, read(&format!("/proc/{process}/cgroup"))?)));
+    let own = texts.ok().and_then(|(mounts, own)| beside(&mounts, &own)).map(|(own, _)| own);
+    let forbids = |group: &Path| fs::read_to_string(group.join(SWAP_LIMIT)).is_ok_and(|limit| limit.trim() == "0");
+    !own.is_some_and(|own| own.ancestors().any(forbids))
 }
 
 /// The files of a group, and their content.

@@ -139,7 +139,10 @@ fn in_the_guest() {
         make(&parent.join("vm")).unwrap();
         write(&parent.join("vm"), name, &limit.to_string()).unwrap();
     }
-    let (_, other) = start(parent, 70_003, "wait", &[]);
+    let (group, other) = start(parent, 70_003, "wait", &[]);
+    assert!(may_be_swapped(other));
+    forbid_swap(&group).unwrap();
+    assert!(!may_be_swapped(other));
     let (group, _) = start(parent, 70_004, "processes", &[("pids.max", 40)]);
     until("the limit of processes", || count(&group, "pids.events", "max") > 0);
     assert!(count(&group, "pids.current", "") <= 40);
