@@ -10,6 +10,9 @@
 /// that each call takes does not add up over thousands of pauses.
 const SAME_RUN_NS: u64 = 1_000_000;
 
+/// A guest is told of a pause from this length on. Its detectors of lockups wait ten seconds or more.
+const LONG_PAUSE_NS: u64 = 1_000_000_000;
+
 /// The guest's clock at an instant of the host's.
 #[derive(Clone, Copy)]
 struct Reading {
@@ -29,11 +32,13 @@ pub(crate) struct Clock {
     read: Option<u64>,
     /// The guest was continued from a checkpoint, and its age was added.
     restored: bool,
+    /// The time that was added when the clock was last set.
+    added: u64,
 }
 
 impl Clock {
     pub(crate) const fn new() -> Self {
-        Self { run: None, read: None, restored: false }
+        Self { run: None, read: None, restored: false, added: 0 }
     }
 
     /// QEMU has read the guest's clock.
@@ -47,6 +52,18 @@ impl Clock {
     /// What the clock is to be set to where QEMU asks for `clock`. `checkpoint_at`: when the guest was stopped for the checkpoint that this
     /// QEMU continues.
     pub(crate) fn next_value(&mut self, clock: u64, checkpoint_at: Option<u64>, now: u64) -> u64 {
+        let next = self.continued(clock, checkpoint_at, now);
+        self.added = next.saturating_sub(clock);
+        next
+    }
+
+    /// Whether the guest must be told that it was paused. That resets its detectors of lockups. If each checkpoint did so, they
+    /// would never report anything.
+    pub(crate) fn was_paused_for_long(&self) -> bool {
+        self.added >= LONG_PAUSE_NS
+    }
+
+    fn continued(&mut self, clock: u64, checkpoint_at: Option<u64>, now: u64) -> u64 {
         if let Some(run) = self.run.filter(|_| self.read == Some(clock)) {
             // The guest must never see its clock go back.
             return run.continued(now).max(clock);

@@ -16,6 +16,7 @@ const NAME_BYTES_MAX: usize = 128;
 // linux/kvm.h. QEMU passes the number of a request as a signed integer, so only the lower 32 bits count.
 const KVM_SET_CLOCK: c_ulong = 0x4030_ae7b;
 const KVM_GET_CLOCK: c_ulong = 0x8030_ae7c;
+const KVM_KVMCLOCK_CTRL: c_ulong = 0xaead;
 const REQUEST_BITS: c_ulong = 0xffff_ffff;
 
 struct Tracking {
@@ -81,6 +82,7 @@ extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_void) -> c_int
             }
             sys::ioctl(fd, request, argument)
         }
+        (KVM_KVMCLOCK_CTRL, Some(_)) if CLOCK.try_lock().is_ok_and(|clock| !clock.was_paused_for_long()) => 0,
         _ => sys::ioctl(fd, request, argument),
     }
 }

@@ -7,7 +7,8 @@
 //! ```text
 //! load:   parse the variable ─► userfaultfd (inherited /dev/userfaultfd, else the system call) ─► report "loaded"
 //! mmap:   the kernel's answer ─► one of the files, shared and writable? ─► register ─► report "tracked" ─► the answer
-//! ioctl:  KVM_SET_CLOCK gets the time that the guest stood still added (`clock.rs`); all others are passed on
+//! ioctl:  KVM_SET_CLOCK gets the time that the guest stood still added (`clock.rs`); KVM_KVMCLOCK_CTRL is left out
+//!         after a short pause; all others are passed on
 //! madvise: MADV_HUGEPAGE on a tracked mapping is left out: a written huge page that is unmapped leaves no trace
 //! ```
 //!

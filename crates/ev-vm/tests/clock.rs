@@ -54,6 +54,19 @@ fn a_clock_never_goes_back_and_a_jump_begins_anew() {
     assert_eq!(clock.next_value(900 * MS, None, 1_021 * MS), 901 * MS);
 }
 
+#[test]
+fn a_guest_is_told_only_of_a_long_pause_or_an_old_checkpoint() {
+    let mut clock = Clock::new();
+    clock.next_value(70 * MS, Some(1_000 * MS), 3_000 * MS);
+    assert!(clock.was_paused_for_long());
+    for (read_ms, pause_ms, is_long) in [(4_000, 5, false), (5_000, 1_500, true), (7_000, 150, false)] {
+        let reading = (read_ms - 930) * MS;
+        clock.was_read(reading, read_ms * MS);
+        clock.next_value(reading, None, (read_ms + pause_ms) * MS);
+        assert_eq!(clock.was_paused_for_long(), is_long, "{pause_ms} ms");
+    }
+}
+
 /// Takeovers at the end of a measurement.
 const TAKEOVERS: u32 = 5;
 /// From a host's death to the guest's continuation.
