@@ -32,9 +32,13 @@ pub enum TrackError {
     #[error("the tracking library was not loaded into QEMU; is it installed, and readable for everyone?")]
     NotLoaded,
     #[error(
-        "the kernel does not track memory ({step}: {source}); Linux 6.7 or newer is needed, and /dev/userfaultfd for an unprivileged QEMU"
+        "the kernel does not track memory ({step}: {source}); Linux 6.8.10 or newer is needed, and /dev/userfaultfd for an unprivileged QEMU"
     )]
     Unsupported { step: String, source: io::Error },
+    #[error(
+        "Linux {release} can miss memory that a guest has written; install Linux 6.8.10 or newer, and restart this host"
+    )]
+    LinuxLacksFix { release: String },
     #[error("the kernel does not track {block}: {source}")]
     Untracked { block: String, source: io::Error },
     #[error("QEMU has not mapped the guest's memory ({bytes} bytes) as a whole; restart the guest")]

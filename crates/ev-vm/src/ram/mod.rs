@@ -12,6 +12,7 @@
 mod blocks;
 mod faults;
 mod file;
+mod linux;
 pub(crate) mod prepare;
 mod report;
 mod staging;
@@ -21,6 +22,7 @@ mod trial;
 
 pub use blocks::{BlockLayout, GuestMemory, PAGES_MAX, PageNumber, RamLayout, TrackError};
 pub use file::{FileId, RamFile};
+pub use linux::{LINUX_MIN, linux_version};
 pub use prepare::{TrackedMemory, find_library};
 pub use staging::{PARTS_MAX, StagedPage, Staging};
 pub use sys::{PAGE_BYTES, PageBytes};

@@ -96,6 +96,9 @@ impl RamTracker {
     /// # Errors
     /// It can't be tracked; the reason is the candidacy's.
     pub fn open(pid: u32) -> Result<Self, TrackError> {
+        if let Some(release) = super::linux::release_without_fix() {
+            return Err(TrackError::LinuxLacksFix { release });
+        }
         let memory = Arc::new(GuestMemory::of_process(pid)?);
         let pagemap = File::open(format!("/proc/{pid}/pagemap")).map_err(|source| TrackError::Process { source })?;
         let faults = FaultCounter::of_process(pid).map_err(|source| TrackError::Process { source })?;

@@ -51,7 +51,7 @@ pub enum TrialError {
     #[error(transparent)]
     Pass(#[from] PassError),
     #[error(
-        "a trial guest ran for {} s and the kernel named no page that it wrote; Linux 6.7 or newer is needed",
+        "a trial guest ran for {} s and the kernel named no page that it wrote; Linux 6.8.10 or newer is needed",
         WRITE_TIME_MAX.as_secs()
     )]
     NothingSeen,
