@@ -7,6 +7,8 @@ use ev_core::ids::Generation;
 use ev_core::time::Instant;
 use ev_wire::lease::{LeaseFiles, boot_time};
 
+use crate::barriers::Barriers;
+
 const CLOSED: u64 = 0;
 const ALWAYS: u64 = u64::MAX;
 
@@ -23,6 +25,7 @@ pub struct Gate {
     until: AtomicU64,
     /// See [`Self::staged_bytes`].
     staged: AtomicU64,
+    barriers: Barriers,
     /// The record for which the AM has opened it. A lease for another one does not extend it.
     generation: AtomicU64,
     host_leases: Option<Arc<LeaseFiles>>,
@@ -36,6 +39,7 @@ impl Default for Gate {
             generation: AtomicU64::new(Generation::NONE.0),
             host_leases: None,
             staged: AtomicU64::new(0),
+            barriers: Barriers::default(),
         }
     }
 }
@@ -78,6 +82,11 @@ impl Gate {
     /// Bytes of checkpoints that all disks of the VM hold back here. Like the gate, this counter is common to them.
     pub(crate) fn staged_bytes(&self) -> &AtomicU64 {
         &self.staged
+    }
+
+    /// The flushes that the writes of all disks of the VM wait for.
+    pub(crate) fn barriers(&self) -> &Barriers {
+        &self.barriers
     }
 
     /// Whether something may get out at this moment.

@@ -1,5 +1,6 @@
 //! One disk on two hosts: what carries out the decisions of `ev_core::mirror` — NBD server, link, replica, metadata.
 
+mod barriers;
 pub mod buffer;
 mod cache;
 pub mod disk;

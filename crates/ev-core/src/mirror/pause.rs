@@ -10,8 +10,8 @@
 //! ```
 //!
 //! While the guest is stopped, a flush is answered before it is done. Such a flush is a *barrier*:
-//! - No write that comes after the answer begins before the flush is done. So a power failure leaves a state that the guest's own
-//!   disk could have had.
+//! - No write that comes after the answer begins before the flush is done, on any disk of the VM. So a power failure leaves a state
+//!   that the guest's own disks could have had.
 //! - The caller holds the guest's frames until [`Pauses::durable`] says that all barriers are done.
 //!
 //! A write is never answered early, because it would be lost with this process.
@@ -34,6 +34,13 @@ pub enum PauseAction {
     AnswerEarly(OpId),
     /// Answer the guest's flush, and forget it. A barrier under way covers the same writes.
     Skip(OpId),
+}
+
+/// The state of the VM's other disks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OtherDisks {
+    HaveBarriers,
+    HaveNone,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -94,13 +101,22 @@ impl Pauses {
         self.phase = Phase::Running;
     }
 
-    /// The guest asks for a write.
-    pub fn write(&mut self, op: OpId, write: Write, out: &mut Vec<PauseAction>) {
-        if self.barriers.is_empty() {
-            out.push(PauseAction::Write(op, write));
-        } else {
-            self.waiting.push((op, write));
+    /// The guest asks for a write. [`Self::release`] begins it.
+    pub fn write(&mut self, op: OpId, write: Write) {
+        self.waiting.push((op, write));
+    }
+
+    /// Begins the waiting writes if no disk has a barrier. `others` is called only if the answer matters.
+    pub fn release(&mut self, others: impl FnOnce() -> OtherDisks, out: &mut Vec<PauseAction>) {
+        if !self.waiting.is_empty() && !self.has_barriers() && others() == OtherDisks::HaveNone {
+            out.extend(self.waiting.drain(..).map(|(op, write)| PauseAction::Write(op, write)));
         }
+    }
+
+    /// The other disks must know this before the guest gets an early answer.
+    #[must_use]
+    pub fn has_barriers(&self) -> bool {
+        !self.barriers.is_empty()
     }
 
     /// The guest asks for a flush. It need not cover waiting writes, because they are not answered.
@@ -125,12 +141,9 @@ impl Pauses {
     }
 
     /// The coordinator has ended a request of the guest, or a barrier.
-    pub fn ended(&mut self, op: OpId, ok: bool, out: &mut Vec<PauseAction>) {
+    pub fn ended(&mut self, op: OpId, ok: bool) {
         if self.barriers.remove(&op) {
             self.has_failed |= !ok;
-            if self.barriers.is_empty() {
-                out.extend(self.waiting.drain(..).map(|(op, write)| PauseAction::Write(op, write)));
-            }
         } else if !self.flushes.remove(&op) {
             self.covering = None;
         }

@@ -12,6 +12,7 @@ pub type WhenDurable = Box<dyn FnOnce(bool) + Send>;
 /// One step of a pause.
 pub enum PauseStep {
     Settle { flush: bool, ready: SyncSender<Withheld> },
+    Barrier,
     Stop,
     Resume,
     WhenDurable(WhenDurable),
@@ -44,6 +45,11 @@ impl Disk {
         let (ready, answer) = sync_channel(1);
         self.send(Command::Pause(PauseStep::Settle { flush, ready }))?;
         Ok(Settling(answer))
+    }
+
+    /// Begins a flush of both replicas, for which the later writes of all disks wait. [`Self::when_durable`] tells of its end.
+    pub fn flush_before_writes(&self) -> Result<(), CommandError> {
+        self.send(Command::Pause(PauseStep::Barrier))
     }
 
     /// Sends the withheld answers, and answers flushes before they are done. The guest's frames must be held until

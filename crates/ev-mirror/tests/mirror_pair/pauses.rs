@@ -1,5 +1,6 @@
 //! A disk around the pauses of its guest: answers wait before a pause, and flushes are answered early during it.
 
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
@@ -77,4 +78,29 @@ fn a_flush_that_is_answered_early_belongs_to_its_epoch_on_the_standby() {
     let is_second = |event: &DiskEvent| matches!(event, DiskEvent::EpochStaged { epoch: Epoch(2), .. });
     assert!(matches!(pair.b.until_event("epoch 2", is_second), DiskEvent::EpochStaged { flushed: true, .. }));
     assert_eq!(durable(&pair).recv_timeout(wait_timeout()), Ok(true));
+}
+
+#[test]
+fn a_write_waits_for_the_flush_that_another_disk_of_the_vm_has_answered_early() {
+    for other_ends in [false, true] {
+        let mut data = Pair::in_step(SIZE_BYTES);
+        let mut log = Pair::new(SIZE_BYTES);
+        log.a.gate = Arc::clone(&data.a.gate);
+        let log = log.into_step();
+        let [mut to_data, mut to_log] = [&data, &log].map(|pair| Client::connect(&pair.a.socket()));
+        to_data.write(0, &pattern(1, 4096));
+        data.cut();
+        data.a.disk().guest_stops().unwrap();
+        to_data.flush();
+
+        to_log.start_write(0, &pattern(2, 4096));
+        assert!(gets_no_answer(&mut to_log) && log.a.bytes()[..4096] == [0; 4096], "the write has passed the flush");
+        if other_ends {
+            data.a.kill();
+        } else {
+            (data.good, data.generation) = ([A].into(), data.generation.next());
+            data.commit();
+        }
+        assert_eq!(to_log.reply().unwrap(), 0);
+    }
 }

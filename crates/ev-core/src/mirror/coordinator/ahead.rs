@@ -75,19 +75,13 @@ impl Coordinator {
             out.push(Action::Marked(Err(refusal)));
             return;
         }
-        let is_first = !self.is_ahead();
-        if is_first {
+        if !self.is_ahead() {
             // From here on both replicas differ while they are in step: there is nothing to be compared.
             self.abort_copy(out);
         }
         let stuck_told = false;
         self.ahead = Ahead::Writing { session, epoch, stuck_told };
         out.push(Action::Send(Message::EpochEnd { session, epoch }));
-        if is_first {
-            // A flush under way no longer waits for the partner. Sent again, it must be done before the next epoch is confirmed.
-            let flushes = self.ops.iter().filter(|(_, op)| op.task == Task::Flush && op.partner == Leg::Running);
-            out.extend(flushes.map(|(op, _)| Action::Send(Message::Flush { op: *op })));
-        }
         out.push(Action::Marked(Ok(())));
         self.reconsider_all(out);
     }

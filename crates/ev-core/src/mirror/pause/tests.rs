@@ -21,18 +21,24 @@ enum Step {
     Resume,
 }
 
-/// A guest and a disk with a cache.
+/// A disk with a cache.
 #[derive(Default)]
-struct World {
+struct Disk {
     pauses: Pauses,
     is_stopped: bool,
-    next: u64,
     /// Requests that the disk works on. A flush has the writes that it makes durable.
     under_way: BTreeMap<OpId, Option<BTreeSet<OpId>>>,
     written: BTreeSet<OpId>,
-    durable: BTreeSet<OpId>,
     /// For each flush that is not answered, the writes that were answered before the guest asked for it.
     asked: BTreeMap<OpId, BTreeSet<OpId>>,
+}
+
+/// A guest with two disks.
+#[derive(Default)]
+struct World {
+    disks: [Disk; 2],
+    next: u64,
+    durable: BTreeSet<OpId>,
     /// The writes that the guest believes to be durable.
     promised: BTreeSet<OpId>,
     /// For each write that has not begun, what was promised when the guest asked for it.
@@ -40,52 +46,61 @@ struct World {
 }
 
 impl World {
-    fn step(&mut self, step: Step) {
+    fn step(&mut self, number: usize, step: Step) {
         let mut actions = Vec::new();
         self.next += 1;
-        let op = OpId(self.next);
+        let (op, disk) = (OpId(self.next), &mut self.disks[number]);
+        if matches!(step, Step::Settle | Step::Stop | Step::Resume) {
+            disk.is_stopped = matches!(step, Step::Stop);
+        }
         match step {
             Step::Write => {
                 self.relies_on.insert(op, self.promised.clone());
-                self.pauses.write(op, WRITE, &mut actions);
+                disk.pauses.write(op, WRITE);
             }
             Step::Flush => {
-                self.asked.insert(op, self.written.clone());
-                self.pauses.flush(op, &mut actions);
+                disk.asked.insert(op, disk.written.clone());
+                disk.pauses.flush(op, &mut actions);
             }
-            Step::End(place) => self.end(place, &mut actions),
-            Step::Settle => self.pauses.settle(),
-            Step::Stop => self.pauses.stop(&mut actions),
-            Step::Resume => self.pauses.resume(),
+            Step::End(place) => self.end(number, place),
+            Step::Settle => disk.pauses.settle(),
+            Step::Stop => disk.pauses.stop(&mut actions),
+            Step::Resume => disk.pauses.resume(),
         }
-        if matches!(step, Step::Settle | Step::Stop | Step::Resume) {
-            self.is_stopped = matches!(step, Step::Stop);
+        actions.drain(..).for_each(|action| self.perform(number, action));
+        for number in [0, 1] {
+            let has_barriers = self.disks[1 - number].pauses.has_barriers();
+            let others = || if has_barriers { OtherDisks::HaveBarriers } else { OtherDisks::HaveNone };
+            self.disks[number].pauses.release(others, &mut actions);
+            actions.drain(..).for_each(|action| self.perform(number, action));
         }
-        actions.into_iter().for_each(|action| self.perform(action));
-        assert!(!self.is_stopped || self.asked.is_empty(), "a pause waits for a flush");
-        assert!(self.pauses.durable().is_none() || self.promised.is_subset(&self.durable), "frames leave too early");
+        assert!(self.disks.iter().all(|disk| !disk.is_stopped || disk.asked.is_empty()), "a pause waits for a flush");
+        let frames_wait = self.disks.iter().any(|disk| disk.pauses.durable().is_none());
+        assert!(frames_wait || self.promised.is_subset(&self.durable), "frames leave too early");
     }
 
-    fn end(&mut self, place: usize, actions: &mut Vec<PauseAction>) {
-        let Some(op) = self.under_way.keys().nth(place % self.under_way.len().max(1)).copied() else { return };
-        match self.under_way.remove(&op).flatten() {
+    fn end(&mut self, number: usize, place: usize) {
+        let disk = &mut self.disks[number];
+        let Some(op) = disk.under_way.keys().nth(place % disk.under_way.len().max(1)).copied() else { return };
+        match disk.under_way.remove(&op).flatten() {
             Some(covered) => self.durable.extend(covered),
-            None => drop(self.written.insert(op)),
+            None => drop(disk.written.insert(op)),
         }
-        self.promised.extend(self.asked.remove(&op).unwrap_or_default());
-        self.pauses.ended(op, true, actions);
+        self.promised.extend(disk.asked.remove(&op).unwrap_or_default());
+        disk.pauses.ended(op, true);
     }
 
-    fn perform(&mut self, action: PauseAction) {
+    fn perform(&mut self, number: usize, action: PauseAction) {
+        let disk = &mut self.disks[number];
         match action {
             PauseAction::Write(op, _) => {
                 assert!(self.relies_on.remove(&op).unwrap().is_subset(&self.durable), "a write passes a flush");
-                self.under_way.insert(op, None);
+                disk.under_way.insert(op, None);
             }
-            PauseAction::Flush(op) => drop(self.under_way.insert(op, Some(self.written.clone()))),
+            PauseAction::Flush(op) => drop(disk.under_way.insert(op, Some(disk.written.clone()))),
             PauseAction::AnswerEarly(op) | PauseAction::Skip(op) => {
-                assert!(self.is_stopped, "a flush is answered early outside of a pause");
-                self.promised.extend(self.asked.remove(&op).unwrap());
+                assert!(disk.is_stopped, "a flush is answered early outside of a pause");
+                self.promised.extend(disk.asked.remove(&op).unwrap());
             }
         }
     }
@@ -104,14 +119,14 @@ fn step() -> impl Strategy<Value = Step> {
 
 proptest! {
     #[test]
-    fn no_write_passes_an_answered_flush_and_every_request_ends(steps in prop::collection::vec(step(), 0..200)) {
+    fn no_write_passes_an_answered_flush_and_every_request_ends(steps in prop::collection::vec((0..2_usize, step()), 0..300)) {
         let mut world = World::default();
-        steps.into_iter().for_each(|step| world.step(step));
-        while !world.under_way.is_empty() {
-            world.step(Step::End(0));
+        steps.into_iter().for_each(|(disk, step)| world.step(disk, step));
+        while let Some(disk) = world.disks.iter().position(|disk| !disk.under_way.is_empty()) {
+            world.step(disk, Step::End(0));
         }
-        prop_assert!(world.asked.is_empty() && world.relies_on.is_empty());
-        prop_assert_eq!(world.pauses.durable(), Some(true));
+        prop_assert!(world.relies_on.is_empty());
+        prop_assert!(world.disks.iter().all(|disk| disk.asked.is_empty() && disk.pauses.durable() == Some(true)));
     }
 }
 
@@ -131,7 +146,7 @@ fn a_pause_waits_for_the_barrier_of_the_last_one_and_a_failed_barrier_is_reporte
     pauses.settle();
     assert!(pauses.withholds_answers() && !pauses.is_idle_now());
     assert_eq!(pauses.durable(), None);
-    pauses.ended(OpId(1), false, &mut actions);
+    pauses.ended(OpId(1), false);
     assert!(pauses.is_idle_now() && !pauses.is_idle_now());
     assert_eq!(pauses.durable(), Some(false));
 }

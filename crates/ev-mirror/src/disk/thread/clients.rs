@@ -255,7 +255,7 @@ impl Thread {
 
     pub(super) fn guest_write(&mut self, op: OpId, extent: Extent, kind: WriteKind, durability: Durability) {
         self.write_bytes += u64::from(extent.length);
-        self.in_order(|order, out| order.write(op, Write { extent, kind, durability }, out));
+        self.in_order(|order, _| order.write(op, Write { extent, kind, durability }));
     }
 
     fn guest_op(&mut self, client: u32, reply: Reply, data: Option<IoBuffer>, bytes: u32) -> OpId {
@@ -330,9 +330,9 @@ impl Thread {
         match std::mem::replace(&mut entry.origin, Origin::Engine) {
             Origin::Guest { client, reply, bytes } => {
                 self.answer_guest(client, reply, bytes, verdict);
-                self.in_order(|order, out| order.ended(op, ok, out));
+                self.in_order(|order, _| order.ended(op, ok));
             }
-            Origin::Barrier => self.in_order(|order, out| order.ended(op, ok, out)),
+            Origin::Barrier => self.in_order(|order, _| order.ended(op, ok)),
             Origin::Control(done) if matches!(verdict, Verdict::Done) => {
                 // At once: a partner that goes now has flushed, and later the log would have to name what it may lack.
                 self.coordinate(Input::Tidy);

@@ -60,6 +60,7 @@ use self::store::Store;
 use super::instance;
 use super::spec::{DiskEvent, DiskRole, DiskSpec, OpenError};
 use super::staged::StagedShare;
+use crate::barriers::BarrierShare;
 use crate::buffer::{BufferPool, IoBuffer};
 use crate::gate::Gate;
 use crate::replaced::ReplacedBlocks;
@@ -180,6 +181,7 @@ impl Thread {
         let (store, local) = Store::open(&spec)?;
         let listener = clients::listen(&spec)?;
         let inline = Inline::new(store.writes_without_blocking());
+        let pausing = Pausing::new(BarrierShare::new(&shared.gate, &shared.wake));
         Ok(Self {
             staged: StagedShare::new(&shared.gate),
             gate: shared.gate,
@@ -220,7 +222,7 @@ impl Thread {
             tidying: Vec::new(),
             marking: VecDeque::new(),
             snapshots: Snapshots::default(),
-            pausing: Pausing::default(),
+            pausing,
             was_ahead: false,
             relied_on: instance::relied_on(&spec),
             kept_events: VecDeque::new(),

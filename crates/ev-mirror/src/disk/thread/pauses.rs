@@ -8,12 +8,13 @@ use ev_core::mirror::{Input, OpId};
 use super::clients::Verdict;
 use super::engine::Engine;
 use super::{Op, Origin, Thread};
+use crate::barriers::BarrierShare;
 use crate::disk::pauses::{PauseStep, WhenDurable, Withheld};
 
 /// The order of requests around pauses, and the callers that wait for it.
-#[derive(Default)]
 pub struct Pausing {
     order: Pauses,
+    share: BarrierShare,
     actions: Vec<PauseAction>,
     ready: Option<SyncSender<Withheld>>,
     /// The disk must be flushed before it is ready.
@@ -22,17 +23,21 @@ pub struct Pausing {
 }
 
 impl Pausing {
+    pub fn new(share: BarrierShare) -> Self {
+        let order = Pauses::default();
+        Self { order, share, actions: Vec::new(), ready: None, wants_flush: false, when_durable: Vec::new() }
+    }
+
     pub fn withholds_answers(&self) -> bool {
         self.order.withholds_answers()
     }
 
     /// Forgets everything, because the disk's role ends.
     pub fn reset(&mut self) {
-        let ended = std::mem::take(self);
-        match ended.order.durable() {
-            // They can belong to the next role.
-            Some(true) => self.when_durable = ended.when_durable,
-            Some(false) | None => ended.when_durable.into_iter().for_each(|then| then(false)),
+        (self.ready, self.wants_flush) = (None, false);
+        // Otherwise the callers can belong to the next role.
+        if std::mem::take(&mut self.order).durable() != Some(true) {
+            self.when_durable.drain(..).for_each(|then| then(false));
         }
     }
 }
@@ -47,6 +52,8 @@ impl Thread {
             // A failed replica sends no flush to the standby, so the pause must not end before the flush does.
             PauseStep::Stop if self.engine.local().is_failed() => self.pausing.order.resume(),
             PauseStep::Stop => self.in_order(Pauses::stop),
+            PauseStep::Barrier if matches!(self.engine, Engine::Coordinator(_)) => self.flush_as_barrier(),
+            PauseStep::Barrier => {}
             PauseStep::Resume => self.pausing.order.resume(),
             PauseStep::WhenDurable(then) => self.pausing.when_durable.push(then),
         }
@@ -55,7 +62,11 @@ impl Thread {
     /// Tells the order of an event, and carries out what follows.
     pub fn in_order(&mut self, event: impl FnOnce(&mut Pauses, &mut Vec<PauseAction>)) {
         let mut actions = std::mem::take(&mut self.pausing.actions);
-        event(&mut self.pausing.order, &mut actions);
+        let Pausing { order, share, .. } = &mut self.pausing;
+        event(order, &mut actions);
+        // After `was_ahead`, the first role begins with a barrier.
+        share.set(order.has_barriers() || self.was_ahead);
+        order.release(|| share.others(), &mut actions);
         for action in actions.drain(..) {
             match action {
                 PauseAction::Write(op, write) => self.input(Input::Write { op, write }),
@@ -87,6 +98,8 @@ impl Thread {
 
     /// Answers the callers whose wait is over.
     pub fn tend_pause(&mut self) {
+        // Another disk's barrier may have ended.
+        self.in_order(|_, _| {});
         let is_idle = self.requests == 0 && self.pausing.withholds_answers();
         if is_idle && std::mem::take(&mut self.pausing.wants_flush) && matches!(self.engine, Engine::Coordinator(_)) {
             self.flush_as_barrier();
@@ -97,7 +110,6 @@ impl Thread {
         {
             let _ = ready.try_send(if self.held.is_empty() { Withheld::Nothing } else { Withheld::Answers });
         }
-        // After `was_ahead`, the first role begins with a barrier.
         if !self.was_ahead
             && let Some(ok) = self.pausing.order.durable()
         {

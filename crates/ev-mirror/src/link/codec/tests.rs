@@ -322,7 +322,7 @@ fn an_older_version_is_refused_with_both_versions_named() {
     let later = LinkHello { newest: LinkVersion(7), ..hello() };
     let mut bytes = encoded(&Incoming::Hello(later));
     let body = bytes.split_off(32);
-    let longer = frame(1, u32::try_from(body.len() + 9).unwrap(), 0, 0, &[body, vec![1; 9]].concat());
+    let longer = frame(1, u32::try_from(body.len() + 9).unwrap(), 0, 0, &[body, vec![2; 9]].concat());
     assert_eq!(decode(&longer, usize::MAX).unwrap(), [Incoming::Hello(later)]);
     assert_eq!(identity().check(&later), Ok(LinkVersion(3)));
     let before_epochs = LinkHello { newest: LinkVersion(1), ..hello() };

@@ -37,15 +37,6 @@ fn write_at(region: u64) -> Write {
 }
 
 #[test]
-fn a_flush_under_way_at_the_first_mark_is_sent_again_as_a_part_of_the_next_epoch() {
-    let mut bench = in_step();
-    bench.step(Input::Flush { op: FLUSH });
-    let again = Action::Send(Message::Flush { op: FLUSH });
-    assert_eq!(mark(&mut bench, 1), [end_of(1), again, Action::Marked(Ok(()))]);
-    assert_eq!(mark(&mut bench, 2), [end_of(2), Action::Marked(Ok(()))]);
-}
-
-#[test]
 fn a_write_is_sent_first_and_acknowledged_when_it_is_done_here() {
     let mut bench = ahead();
     let asked = bench.step(Input::Write { op: GUEST, write: WRITE });
