@@ -30,7 +30,8 @@ chmod 660 /dev/kvm
 ip link set lo up
 stty --file /dev/ttyS1 raw
 status=0
-bash /io/job.sh </dev/null >/dev/ttyS1 2>&1 || status=$?
+# No guest may run on the first processor: the emulator damages its state for AMD-V (ADR 57).
+taskset --cpu-list 1,2 bash /io/job.sh </dev/null >/dev/ttyS1 2>&1 || status=$?
 echo $status >/io/status
 # Setting the port waits until its output has left.
 stty --file /dev/ttyS1 drain raw

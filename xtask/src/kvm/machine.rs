@@ -78,7 +78,8 @@ impl Machine {
     fn qemu(&self, job: &Job, initrd: &Path, disk: &Path) -> Command {
         let mut qemu = Job::with_time_limit(second_qemu::program());
         qemu.args(["-nodefaults", "-no-reboot", "-display", "none", "-machine", "q35", "-accel", "tcg,thread=multi"]);
-        qemu.args(["-cpu", "EPYC,+svm,+npt", "-smp", "2", "-m", MEMORY_MIB]);
+        // `boot.sh` leaves the first processor unused.
+        qemu.args(["-cpu", "EPYC,+svm,+npt", "-smp", "3", "-m", MEMORY_MIB]);
         qemu.args(["-chardev", &format!("file,id=console,path={}", in_option(&job.folder.join("console.log")))]);
         qemu.args(["-serial", "chardev:console", "-serial", "stdio"]);
         qemu.arg("-kernel").arg(self.kernel.image()).arg("-initrd").arg(initrd).arg("-append").arg(format!(
