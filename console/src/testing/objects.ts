@@ -22,6 +22,8 @@ export function vm(change: Partial<Vm> = {}): Vm {
     firmware: "bios",
     machine: "pc-q35-7.2",
     cpu_model: "host",
+    next_cpu_model: null,
+    better_cpu_model: null,
     boot: { from: "disk" },
     next_boot: null,
     windows: false,

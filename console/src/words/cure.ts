@@ -22,6 +22,8 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "quorum-server-silent":
     case "storage-away":
     case "audit-trail-fails":
+    case "processor-feature-lost":
+    case "kvm-trial-fails":
       return look("hosts", object);
     case "storage-low": {
       // The VM whose snapshot takes the most space there.

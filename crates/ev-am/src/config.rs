@@ -155,6 +155,7 @@ pub mod tests {
             next_devices: None,
             reverting: None,
             next_size: None,
+            next_cpu_model: None,
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,
@@ -188,6 +189,7 @@ pub mod tests {
             copy_rate_limit: None,
             turns: Turns { folder: "/run/evenkeel/turns".into(), at_once: 1 },
             blackout_ms: 300,
+            has_kvm: false,
         }
     }
 

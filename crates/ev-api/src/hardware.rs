@@ -61,6 +61,9 @@ pub struct VmChange {
     /// From the next start on.
     #[serde(default)]
     pub memory_mib: Option<u32>,
+    /// A processor model of QEMU, or `best` for the best one that all its hosts have. From the next start on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_model: Option<String>,
     /// Lower starts earlier.
     #[serde(default)]
     pub start_order: Option<u32>,

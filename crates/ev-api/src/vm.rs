@@ -67,6 +67,9 @@ pub struct VmCreate {
     pub name: String,
     pub vcpus: u16,
     pub memory_mib: u32,
+    /// A processor model of QEMU, such as `EPYC-Rome-v2` or `Westmere,+avx`. Absent or `best`: the best one that all hosts have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cpu_model: Option<String>,
     pub uefi: bool,
     /// Give it devices that Windows has drivers for. They stay for the VM's life.
     #[serde(default)]
@@ -230,6 +233,12 @@ pub struct VmView {
     pub firmware: String,
     pub machine: String,
     pub cpu_model: String,
+    /// The processor model that its next start gives it, if that is another one.
+    #[serde(default)]
+    pub next_cpu_model: Option<String>,
+    /// A better processor model that all its hosts have. Set `cpu_model` to `best` to get it.
+    #[serde(default)]
+    pub better_cpu_model: Option<String>,
     pub boot: BootSpec,
     /// What the next start boots from, if that is something else.
     #[serde(default)]

@@ -36,6 +36,9 @@ pub enum LaneMessage {
         /// Names of the guest's devices: the standby's QEMU must have the same. An older program sends none.
         #[serde(default)]
         devices: BTreeSet<String>,
+        /// `kvm` or `tcg`: neither can load the state of the other. An older program does not send it.
+        #[serde(default)]
+        accelerator: Option<String>,
     },
     /// Active: a reading of its clock, several times a second.
     Clock { session: Session, reading: Instant },

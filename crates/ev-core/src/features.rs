@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 ///   VMs, roles for all VMs with a label, disks that begin with data, reboots of hosts that were restarted during
 ///   their maintenance, VMs that get their labels and their start in the step that creates them, and an end for the
 ///   return of a VM to a snapshot.
+/// - 9 (2026-12): processor models with a version and features, and their change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -107,9 +108,11 @@ impl FeatureLevel {
     /// The pool state lists only the newest of the steps by which a host continued the pool alone. No command needs
     /// this level.
     pub const LAST_STEPS: Self = Self(8);
+    /// Hosts report the processor models that they can show. VMs have models with features, and can get another model.
+    pub const PROCESSOR_MODELS: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let [`crate::pool::Command::needs`] name the new level there.
-    pub const SUPPORTED: Self = Self(8);
+    pub const SUPPORTED: Self = Self(9);
 }
 
 impl Default for FeatureLevel {

@@ -23,6 +23,7 @@ pub mod move_cost;
 pub mod moves;
 pub mod notify;
 pub mod pool;
+pub mod processor;
 pub mod pulse;
 pub mod replica_place;
 pub mod report;

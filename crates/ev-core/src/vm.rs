@@ -150,7 +150,7 @@ pub struct VmConfig {
     pub firmware: Firmware,
     /// Versioned QEMU machine type, such as `pc-q35-7.2`: the same on both hosts, for life.
     pub machine: String,
-    /// QEMU processor model that all hosts of the pool have, such as `qemu64` or `Nehalem`.
+    /// QEMU processor model, such as `Nehalem` or `EPYC-Rome-v2,+ibpb`: see [`crate::processor`].
     pub cpu_model: String,
     pub boot: Boot,
     /// By their places.
@@ -196,7 +196,10 @@ impl VmConfig {
     /// The feature level that a member needs to know all of it.
     #[must_use]
     pub fn needs(&self) -> FeatureLevel {
-        if self.all_disks().any(|(_, disk)| disk.begins_with_data) {
+        // An older program takes all of the model for a name.
+        if self.cpu_model.contains(',') {
+            FeatureLevel::PROCESSOR_MODELS
+        } else if self.all_disks().any(|(_, disk)| disk.begins_with_data) {
             FeatureLevel::IMPORTED_DISKS
         } else if self.agent_port {
             FeatureLevel::GUEST_AGENTS
@@ -289,6 +292,9 @@ pub struct Vm {
     /// The processors and the memory that it has from its next start on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_size: Option<Size>,
+    /// The processor model that it has from its next start on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_cpu_model: Option<String>,
     /// Disks that it had before, and whose files its hosts keep or delete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_disks: Vec<RemovedDisk>,
@@ -345,6 +351,12 @@ impl Vm {
     #[must_use]
     pub fn size_of_next_start(&self) -> Size {
         self.next_size.unwrap_or(Size { vcpus: self.config.vcpus, memory_mib: self.config.memory_mib })
+    }
+
+    /// The processor model that the next start gives it.
+    #[must_use]
+    pub fn cpu_model_of_next_start(&self) -> &str {
+        self.next_cpu_model.as_deref().unwrap_or(&self.config.cpu_model)
     }
 
     /// Where the next start boots from.

@@ -139,6 +139,8 @@ kinds! { ALERTS, of_alert(AlertKind):
     144 PoolForked "Two hosts have continued the pool without each other."
     145 VmForked "Two hosts have continued a VM without each other, with different data."
     146 AuditTrailFails "A host can't write its audit trail."
+    147 ProcessorFeatureLost "A host's processor lacks a feature that the processor model of a VM has."
+    148 KvmTrialFails "A trial guest does not finish under KVM on a host that has had KVM."
 }
 
 /// The number of the notification that tells of an event.

@@ -20,6 +20,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ev_core::processor;
 use ev_core::vm::GuestSystem;
 use serde_json::{Value, json};
 
@@ -93,6 +94,8 @@ pub(crate) enum Variables {
     Disk(PathBuf),
     /// In a file of this host: number of the descriptor.
     File(i32),
+    /// Nowhere, for a QEMU that never runs its guest.
+    Empty { bytes: u64 },
 }
 
 /// Sets of descriptors (`-add-fd`), by what is in them.
@@ -148,7 +151,7 @@ pub(crate) fn command_line(
     match spec.start {
         StartState::Running => {}
         StartState::Stopped => arguments.flag("-S"),
-        StartState::Waiting => {
+        StartState::Waiting | StartState::Never => {
             arguments.flag("-S");
             arguments.option("-incoming", "defer");
         }
@@ -175,7 +178,12 @@ fn machine(arguments: &mut Arguments, qemu: &Qemu, accelerator: &Accelerator, sp
         GuestSystem::Linux => ("", "utc"),
         GuestSystem::Windows => (HYPER_V, "localtime"),
     };
-    arguments.option("-cpu", format!("{}{interfaces}", spec.cpu_model));
+    // The guests of a guest write memory that checkpoints do not see.
+    let nested = if *accelerator == Accelerator::Kvm { ",vmx=off,svm=off" } else { "" };
+    // QEMU leaves out the features that the host lacks. A guest that boots can do without them, but not one that continues.
+    let continues = matches!(spec.start, StartState::Waiting | StartState::Never);
+    let enforce = if continues && processor::is_exact(&spec.cpu_model) { ",enforce=on" } else { "" };
+    arguments.option("-cpu", format!("{}{interfaces}{nested}{enforce}", spec.cpu_model));
     let vcpus = spec.vcpus;
     arguments.option("-smp", format!("{vcpus},maxcpus={vcpus},sockets=1,cores={vcpus},threads=1"));
     arguments.option("-m", format!("{}M", spec.memory_mib));
@@ -207,7 +215,12 @@ fn add_memory(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
         None => json!({"qom-type": "memory-backend-memfd", "id": "ram", "size": bytes, "share": true}),
         Some(fd) => {
             let path = format!("/proc/self/fd/{fd}");
-            json!({"qom-type": "memory-backend-file", "id": "ram", "size": bytes, "share": true, "mem-path": path})
+            let mut file =
+                json!({"qom-type": "memory-backend-file", "id": "ram", "size": bytes, "share": true, "mem-path": path});
+            if spec.start == StartState::Never {
+                (file["share"], file["reserve"]) = (false.into(), false.into());
+            }
+            file
         }
     };
     arguments.json("-object", &object);
@@ -216,10 +229,10 @@ fn add_memory(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
 /// Sockets by their names in QEMU's working directory.
 fn consoles(arguments: &mut Arguments, files: &OpenFiles) {
     arguments.option("-chardev", "socket,id=qmp,path=qmp.sock,server=on,wait=off");
-    arguments.option("-mon", "chardev=qmp,mode=control");
+    arguments.option("-qmp", "chardev:qmp");
     for (id, socket) in [("checkpoint", CHECKPOINT_SOCKET), ("save", SAVE_SOCKET)] {
         arguments.option("-chardev", format!("socket,id={id},path={socket},server=on,wait=off"));
-        arguments.option("-mon", format!("chardev={id},mode=control"));
+        arguments.option("-qmp", format!("chardev:{id}"));
     }
     // Without `logappend`, QEMU would look for a descriptor that is not open for appending, and the log could not be cut meanwhile.
     arguments.option("-add-fd", format!("fd={},set={SERIAL_LOG_SET}", files.serial_log));
@@ -243,6 +256,7 @@ fn boot(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
         arguments.json("-blockdev", &code);
         let variables = match &uefi.variables {
             Variables::Disk(socket) => nbd_node("uefi-variables", socket),
+            Variables::Empty { bytes } => empty_node("uefi-variables", *bytes),
             Variables::File(fd) => {
                 let file = add_fd(arguments, *fd, UEFI_VARIABLES_SET);
                 json!({"driver": "raw", "node-name": "uefi-variables", "file": file})
@@ -283,6 +297,11 @@ fn nbd_node(name: &str, socket: &Path) -> Value {
         "driver": "nbd", "node-name": name, "server": {"type": "unix", "path": socket}, "discard": "unmap",
         "reconnect-delay": DISK_RECONNECT_TIME_MAX.as_secs(), "open-timeout": DISK_OPEN_TIME_MAX.as_secs(),
     })
+}
+
+/// A block node that reads as zeroes and keeps nothing.
+fn empty_node(name: &str, bytes: u64) -> Value {
+    json!({"driver": "null-co", "node-name": name, "size": bytes, "read-zeroes": true})
 }
 
 fn slot(number: usize) -> String {

@@ -28,6 +28,8 @@ pub(crate) struct ChildSpec {
     pub pid_file: Option<PidFile>,
     /// The file that takes a process into its control group, open for writing.
     pub control_group: Option<OwnedFd>,
+    /// Linux kills it when the thread that has started it ends. For a QEMU that runs no guest.
+    pub ends_with_parent: bool,
     /// Standard output and error.
     pub output: File,
 }
@@ -43,8 +45,18 @@ pub(crate) struct PidFile {
 
 /// Starts it and returns its process id. All descriptors in `spec` are closed on this side.
 pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
-    let ChildSpec { program, arguments, environment, user, directory, inherited, pid_file, control_group, output } =
-        spec;
+    let ChildSpec {
+        program,
+        arguments,
+        environment,
+        user,
+        directory,
+        inherited,
+        pid_file,
+        control_group,
+        ends_with_parent,
+        output,
+    } = spec;
     let mut command = Command::new(program);
     command.args(arguments).envs(environment).stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
     let prepare = move || {
@@ -68,6 +80,10 @@ pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
             rustix::thread::set_thread_groups(&user.groups)?;
             rustix::thread::set_thread_res_gid(user.gid, user.gid, user.gid)?;
             rustix::thread::set_thread_res_uid(user.uid, user.uid, user.uid)?;
+        }
+        if ends_with_parent {
+            // After the change of the user, which would clear it.
+            rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
         }
         rustix::thread::set_no_new_privs(true)?;
         rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
@@ -126,6 +142,7 @@ mod tests {
             inherited: Vec::new(),
             pid_file: None,
             control_group: None,
+            ends_with_parent: false,
             output: output.try_clone().unwrap(),
         };
         let child = rustix::process::Pid::from_raw(spawn(spec).unwrap().try_into().unwrap());

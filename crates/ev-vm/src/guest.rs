@@ -61,7 +61,9 @@ pub enum StartError {
         "QEMU {version} on this host has no machine type {machine}; install the version that the VM was made with, or a newer one"
     )]
     NoMachine { version: Version, machine: String },
-    #[error("QEMU {version} on this host has no processor model {model}; choose one that all hosts have")]
+    #[error(
+        "QEMU {version} on this host has no processor model {model}; choose one that all hosts have (ev vm-set --cpu best)"
+    )]
     NoProcessorModel { version: Version, model: String },
     #[error("could not run {}: {source}; install QEMU, or correct the path", program.display())]
     Spawn { program: PathBuf, source: io::Error },
@@ -130,7 +132,7 @@ impl Guest {
         if !info.machines.contains(&spec.machine) {
             return Err(StartError::NoMachine { version: info.version, machine: spec.machine.clone() });
         }
-        if !info.cpu_models.contains(&spec.cpu_model) {
+        if !spec.cpu_model.split(',').next().is_some_and(|name| info.cpu_models.contains(name)) {
             return Err(StartError::NoProcessorModel { version: info.version, model: spec.cpu_model.clone() });
         }
         let log_start = crate::log::begin_of_qemu(&spec.paths.log());
@@ -224,6 +226,15 @@ impl Guest {
         let qmp = Qmp::connect(&self.shared.paths.qmp(), time_max).await?;
         *present = Some(qmp.clone());
         Ok(qmp)
+    }
+
+    /// The name of the accelerator that QEMU runs with: `kvm` or `tcg`.
+    ///
+    /// # Errors
+    /// QEMU does not answer.
+    pub async fn accelerator(&self) -> Result<&'static str, QmpError> {
+        let answer = self.qmp().await?.execute("query-kvm", serde_json::json!({})).await?;
+        Ok(if answer["enabled"].as_bool().ok_or(QmpError::Protocol)? { "kvm" } else { "tcg" })
     }
 
     /// Returns when QEMU has ended.

@@ -20,6 +20,7 @@ use crate::qemu::{Qemu, Version};
 use crate::ram::prepare::{OtherBlocks, prepare};
 use crate::spec::{
     AGENT_SOCKET, BootSource, CHECKPOINT_SOCKET, GuestPaths, GuestSpec, INCOMING_SOCKET, Memory, PID_FILE, SAVE_SOCKET,
+    StartState,
 };
 use crate::user::{QemuUser, User, UserError};
 
@@ -103,7 +104,11 @@ pub(crate) fn launch(
     let mut inherited = Vec::new();
     let mut files = open_files(spec, &user, &mut inherited)?;
     let mut environment = qemu.environment();
-    if let Memory::Tracked(memory) = &spec.memory {
+    if let (Memory::Tracked(memory), StartState::Never) = (&spec.memory, spec.start) {
+        let file = memory.file.duplicate().map_err(file_error("could not open", Path::new("(memory file)")))?;
+        files.ram = Some(file.as_raw_fd());
+        inherited.push(file);
+    } else if let Memory::Tracked(memory) = &spec.memory {
         let others = if version >= SHARES_OTHER_BLOCKS { OtherBlocks::Shared } else { OtherBlocks::Private };
         let prepared = prepare(memory, others, &mut inherited).map_err(|(path, source)| StartError::File {
             what: "could not open",
@@ -125,6 +130,7 @@ pub(crate) fn launch(
         inherited,
         pid_file: Some(lock),
         control_group: control_group(spec),
+        ends_with_parent: spec.start == StartState::Never,
         output: output.map_err(file_error("could not open", &log))?,
     };
     tracing::debug!(program = %child.program.display(), arguments = ?child.arguments, "starting QEMU");
@@ -242,12 +248,18 @@ fn open_uefi(spec: &GuestSpec, inherited: &mut Vec<OwnedFd>) -> Result<OpenUefi,
     if let Some(disk) = &spec.firmware_disk {
         let ovmf = Ovmf::with_variables_of(Some(disk.size_bytes)).ok_or(StartError::NoFirmware)?;
         let socket = crate::spec::from_qemu_dir(&spec.paths, &disk.nbd_socket);
-        return Ok(OpenUefi { code: ovmf.code.to_string_lossy().into_owned(), variables: Variables::Disk(socket) });
+        let is_served = spec.start != StartState::Never;
+        let variables = if is_served { Variables::Disk(socket) } else { Variables::Empty { bytes: disk.size_bytes } };
+        return Ok(OpenUefi { code: ovmf.code.to_string_lossy().into_owned(), variables });
     }
     let variables = &spec.paths.uefi_vars();
     let length = fs::metadata(variables).ok().map(|metadata| metadata.len());
     let ovmf = Ovmf::with_variables_of(length).ok_or(StartError::NoFirmware)?;
     ovmf.ensure_variables(variables).map_err(file_error("could not create the UEFI variables", variables))?;
+    if spec.start == StartState::Never {
+        let bytes = fs::metadata(variables).map_err(file_error("could not look at", variables))?.len();
+        return Ok(OpenUefi { code: ovmf.code.to_string_lossy().into_owned(), variables: Variables::Empty { bytes } });
+    }
     let file = OpenOptions::new().read(true).write(true).open(variables);
     let file = file.map_err(file_error("could not open the UEFI variables", variables))?;
     let descriptor = file.as_raw_fd();

@@ -40,6 +40,8 @@ pub struct Qemu {
     pub data_dirs: Vec<PathBuf>,
     /// Folder of the program's modules, if not the one built in.
     pub module_dir: Option<PathBuf>,
+    /// KVM is known to work on this host, so no trial can make guests fall back to emulation.
+    pub has_kvm: bool,
 }
 
 /// What an installation can do.
@@ -84,7 +86,7 @@ impl Qemu {
     #[must_use]
     pub fn at(program: &Path, data_dir: Option<&Path>) -> Self {
         let Some(data_dir) = data_dir else {
-            return Self { program: program.to_owned(), data_dirs: Vec::new(), module_dir: None };
+            return Self { program: program.to_owned(), data_dirs: Vec::new(), module_dir: None, has_kvm: false };
         };
         // Debian keeps SeaBIOS and the VGA BIOSes in a package and folder of their own.
         let mut data_dirs = vec![data_dir.to_owned()];
@@ -93,7 +95,7 @@ impl Qemu {
         data_dirs.push(PathBuf::from("/usr/share/seabios"));
         let module_dir =
             share.and_then(Path::parent).map(|usr| usr.join("lib/x86_64-linux-gnu/qemu")).filter(|dir| dir.is_dir());
-        Self { program: program.to_owned(), data_dirs, module_dir }
+        Self { program: program.to_owned(), data_dirs, module_dir, has_kvm: false }
     }
 
     /// Packages unpacked below `root` (so that `root/usr/bin/qemu-system-x86_64` exists).

@@ -152,6 +152,9 @@ pub enum StartState {
     /// Only after a device state was loaded and [`crate::Qmp::cont`]: the guest continues from a checkpoint
     /// ([`crate::checkpoint::Standby`]), and its memory is left as it is.
     Waiting,
+    /// Never. This QEMU only shows that a device state can be loaded ([`crate::checkpoint::Spare`]). Its disks are empty, and it
+    /// can't change the memory file.
+    Never,
 }
 
 /// One virtual disk, served over NBD on a unix socket.

@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use ev_core::vm::FIRMWARE_DISK_PLACE;
-use ev_vm::checkpoint::{AtStop, Capture, CaptureError, EpochBuffer, Processors, RestoreError, Standby, StateError};
+use ev_vm::checkpoint::{
+    AtStop, Capture, CaptureError, EpochBuffer, Processors, RestoreError, Spare, Standby, StateError,
+};
 use ev_vm::ram::PartlyDone;
 use ev_vm::{EventKind, Guest, GuestSpec, Qemu, QmpError, RunState};
 use tokio::time::timeout;
@@ -415,6 +417,28 @@ async fn a_state_that_is_not_the_machines_is_refused() {
             ending.kill().unwrap();
             ending.exited().await;
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spare_qemu_tells_whether_a_state_loads_and_leaves_the_standby_as_it_was() {
+    for (qemu, machine) in machines() {
+        let (first, second) = (Folders::new(), Folders::new());
+        let spec = tiny(&first, machine, 128, "");
+        let guest = Ending(Guest::start(&qemu, &tcg(), &spec).await.unwrap());
+        let mut waiting = GuestSpec { paths: second.paths.clone(), memory: tracked(spec.memory_mib), ..spec };
+        let standby = Standby::prepare(&qemu, &tcg(), &waiting).await.unwrap();
+        let _ending = Ending(standby.guest().clone());
+        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        copy_all(capture.tracker().memory(), standby.memory());
+        let epoch = taken_first(&mut capture).await.epoch;
+        apply(&epoch.pages, standby.memory());
+
+        Spare::prepare(&qemu, &tcg(), &waiting).await.unwrap().load(&epoch.device_state).await.unwrap();
+        waiting.vcpus -= 1;
+        let refused = Spare::prepare(&qemu, &tcg(), &waiting).await.unwrap().load(&epoch.device_state).await;
+        assert!(matches!(refused, Err(RestoreError::Ended { .. } | RestoreError::Refused { .. })), "{refused:?}");
+        standby.resume(&epoch.device_state).await.unwrap();
     }
 }
 

@@ -61,6 +61,9 @@ pub struct AmConfig {
     pub turns: Turns,
     /// A guest at level 3 is not to stand still for longer than about this at a time, for a synchronisation or a checkpoint.
     pub blackout_ms: u64,
+    /// The pool knows this host as one with KVM. Then the AM does not try it.
+    #[serde(default)]
+    pub has_kvm: bool,
 }
 
 /// How the VMs of a host take turns at sending their memory to their standbys.

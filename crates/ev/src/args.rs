@@ -310,7 +310,7 @@ Every host answers for the whole pool, on UDP port 161, as EVENKEEL-MIB describe
     LibraryList,
 
     /// Make a VM
-    VmCreate(VmCreateArgs),
+    VmCreate(Box<VmCreateArgs>),
     /// Make a VM from disk images, or from an exported VM
     VmImport(VmImportArgs),
     /// List all VMs

@@ -109,7 +109,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
                 Command::Support(SupportCommand::LicenceShow) => licence::show(&client, format).await,
                 Command::Support(SupportCommand::LicenceSet { file }) => licence::set(&client, &file).await,
                 Command::LibraryList => pool::library_list(&client, format).await,
-                Command::VmCreate(arguments) => vm::create(&client, format, arguments).await,
+                Command::VmCreate(arguments) => vm::create(&client, format, *arguments).await,
                 Command::VmImport(arguments) => import::import(&client, format, arguments).await,
                 Command::VmList { deleted: false } => vm::list(&client, format).await,
                 Command::VmList { deleted: true } => vm::list_deleted(&client, format).await,

@@ -25,6 +25,7 @@ use crate::desk::Desk;
 use crate::exports::Exports;
 use crate::facts::Machine;
 use crate::feed::Feed;
+use crate::guest_support::GuestSupport;
 use crate::http::once::Answers;
 use crate::images::Images;
 use crate::library::Library;
@@ -79,6 +80,7 @@ pub struct App {
     /// Why this host can't take part in its pool, if so, and what to do.
     trouble: Mutex<Option<String>>,
     memory_tracking: tokio::sync::Mutex<Option<Trial>>,
+    pub guest_support: GuestSupport,
     /// Held while the membership changes: create, join and leave come one at a time.
     pub changing: tokio::sync::Mutex<()>,
 }
@@ -143,6 +145,7 @@ impl App {
             start_member,
             trouble: Mutex::default(),
             memory_tracking: tokio::sync::Mutex::default(),
+            guest_support: GuestSupport::default(),
             changing: tokio::sync::Mutex::new(()),
             config,
         }))
@@ -193,7 +196,7 @@ impl App {
         let info = self.qemu.probe().await.map_err(|error| {
             ApiError::new(ErrorCode::Refused, format!("QEMU on host {} cannot be used: {error}", self.config.name))
         })?;
-        Ok((info, self.qemu.accelerator(&self.trial_user()).await))
+        Ok((info, self.guest_support.accelerator(&self.qemu, &self.trial_user()).await.0))
     }
 
     /// Whether level 3 can follow guests' memory here, tried with a guest once per process, version of QEMU and place of the
@@ -219,7 +222,7 @@ impl App {
     }
 
     /// Whom trial guests run as.
-    fn trial_user(&self) -> QemuUser {
+    pub fn trial_user(&self) -> QemuUser {
         self.users.of_trials(&self.config.qemu_user)
     }
 

@@ -16,10 +16,8 @@ use ev_vm::{Accelerator, Qemu, ram};
 
 use crate::config::{Config, ConfigError};
 use crate::facts::Machine;
+use crate::guest_support;
 use crate::users::Users;
-
-/// The oldest Linux that names the pages that a guest has written (`PAGEMAP_SCAN`).
-const LINUX_MIN: (u32, u32) = (6, 7);
 
 /// Tells Linux at its next start to have control groups of version 2 only.
 const UNIFY_CONTROL_GROUPS: &str = "echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX systemd.unified_cgroup_hierarchy=1\"' > \
@@ -49,12 +47,15 @@ async fn look(path: &Path) -> Vec<Finding> {
 /// Looks at everything but the configuration.
 pub async fn machine(config: &Config) -> Vec<Finding> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
-    let linux = linux(read("/proc/sys/kernel/osrelease").trim(), &read("/etc/os-release"));
+    let linux =
+        linux(read("/proc/sys/kernel/osrelease").trim(), &read("/proc/version_signature"), &read("/etc/os-release"));
     let is_new = linux.result == CheckResult::Ok;
     let mut findings = vec![linux];
     findings.extend(guests(config, is_new).await);
     findings.extend([vlans(trial::vlans().await), detours(trial::tunnels().await)]);
-    findings.extend([control_groups(), clock(), ports(config), room(&config.state_dir)]);
+    findings.extend([io_uring(guest_support::io_uring_trouble()), control_groups()]);
+    findings.push(swap(&read("/proc/swaps"), may_swap_daemon(config)));
+    findings.extend([clock(), ports(config), room(&config.state_dir)]);
     findings
 }
 
@@ -69,22 +70,46 @@ fn configuration(path: &Path, error: Option<&ConfigError>) -> Finding {
     finding(check, CheckResult::Failed, error.to_string(), (!path.exists()).then_some(example))
 }
 
-/// `release` is what `uname -r` prints, and `system` the text of `/etc/os-release`.
-fn linux(release: &str, system: &str) -> Finding {
-    let mut numbers =
-        release.split(|letter: char| !letter.is_ascii_digit()).map_while(|number| number.parse::<u32>().ok());
-    let version = (numbers.next().unwrap_or_default(), numbers.next().unwrap_or_default());
-    if version >= LINUX_MIN {
+/// `release` is what `uname -r` prints. `signature` and `system` are the texts of `/proc/version_signature` and `/etc/os-release`.
+fn linux(release: &str, signature: &str, system: &str) -> Finding {
+    if ram::linux_version(release, signature) >= ram::LINUX_MIN {
         return finding("linux", CheckResult::Ok, format!("Linux {release}"), None);
     }
     let is_debian_12 = system.lines().any(|line| line == "VERSION_CODENAME=bookworm");
+    let (major, minor, patch) = ram::LINUX_MIN;
     let text = format!(
-        "Linux {release} can't tell which memory a guest has changed. So VMs can only be restarted on the other host: they can't continue there \
-         (Level 3), and can't be moved while they run. Install Linux {}.{} or newer, then restart this machine",
-        LINUX_MIN.0, LINUX_MIN.1
+        "Linux {release} can't reliably tell which memory a guest has changed. So VMs can only be restarted on the other host: they can't \
+         continue there (Level 3), and can't be moved while they run. Install Linux {major}.{minor}.{patch} or newer, then restart this machine"
     );
-    let repair = "apt install -t bookworm-backports linux-image-amd64";
-    finding("linux", CheckResult::Warning, text, is_debian_12.then_some(repair))
+    finding("linux", CheckResult::Warning, text, is_debian_12.then_some("apt install linux-image-6.12-amd64"))
+}
+
+fn io_uring(trouble: Option<String>) -> Finding {
+    match trouble {
+        None => finding("io-uring", CheckResult::Ok, "the disks of VMs can use io_uring", None),
+        Some(why) => finding("io-uring", CheckResult::Failed, why, Some(guest_support::ALLOW_IO_URING)),
+    }
+}
+
+/// Whether Linux may swap the running evd. Before its first start: whether its unit could not forbid that.
+fn may_swap_daemon(config: &Config) -> bool {
+    let daemon = UnixStream::connect(config.local_socket())
+        .ok()
+        .and_then(|socket| rustix::net::sockopt::socket_peercred(socket).ok());
+    match daemon {
+        Some(daemon) => control_group::may_be_swapped(daemon.pid.as_raw_nonzero().get().unsigned_abs()),
+        None => control_group::of_host().and_then(|group| control_group::check(&group)).is_err(),
+    }
+}
+
+/// `swaps` is the text of `/proc/swaps`, which has a heading and a line for each swap area.
+fn swap(swaps: &str, may_be_used: bool) -> Finding {
+    if swaps.lines().count() <= 1 || !may_be_used {
+        return finding("swap", CheckResult::Ok, "VMs and daemons are never swapped", None);
+    }
+    let text = "VMs and daemons can be swapped, which makes takeovers slow. Start evd by its systemd unit with control groups of \
+                version 2, or switch swap off, also in /etc/fstab";
+    finding("swap", CheckResult::Warning, text, Some("swapoff --all"))
 }
 
 /// Tries QEMU with small guests, as evd does.
@@ -233,16 +258,17 @@ mod tests {
 
     #[test]
     fn the_kernel_of_debian_12_can_only_restart_vms_on_the_other_host() {
-        let old = linux("6.1.0-37-amd64", "ID=debian\nVERSION_CODENAME=bookworm\n");
+        let old = linux("6.1.0-37-amd64", "", "ID=debian\nVERSION_CODENAME=bookworm\n");
         assert_eq!(old.result, CheckResult::Warning);
         assert!(
             old.text.contains("only be restarted on the other host") && old.text.contains("can't be moved"),
             "{old:?}"
         );
-        assert!(old.repair.is_some_and(|command| command.contains("bookworm-backports")));
-        assert_eq!(linux("5.14.0-427.el9", "ID=rhel\n").repair, None);
-        for release in ["6.7.12+bpo-amd64", "6.12.48+deb13-amd64", "7.0"] {
-            assert_eq!(linux(release, "").result, CheckResult::Ok, "{release}");
+        assert!(old.repair.is_some_and(|command| command == "apt install linux-image-6.12-amd64"));
+        assert_eq!(linux("5.14.0-427.el9", "", "ID=rhel\n").repair, None);
+        assert_eq!(linux("6.7.12+bpo-amd64", "", "").result, CheckResult::Warning, "it lacks a fix");
+        for release in ["6.8.10", "6.12.48+deb13-amd64", "7.0"] {
+            assert_eq!(linux(release, "", "").result, CheckResult::Ok, "{release}");
         }
     }
 
@@ -254,6 +280,13 @@ mod tests {
         assert!(forbidden.text.contains("emulated") && forbidden.text.contains("slow"), "{forbidden:?}");
         assert!(forbidden.repair.is_some_and(|command| command.contains("chmod 660 /dev/kvm")));
         assert!(of(WhyNotKvm::NoDevice).text.contains("firmware"));
+    }
+
+    #[test]
+    fn swap_is_a_warning_only_if_there_is_some_and_nothing_forbids_it() {
+        let (none, some) = ("Filename Type Size\n", "Filename Type Size\n/dev/sda2 partition 1000\n");
+        let results = [swap(none, true), swap(some, false), swap(some, true)].map(|finding| finding.result);
+        assert_eq!(results, [CheckResult::Ok, CheckResult::Ok, CheckResult::Warning]);
     }
 
     #[test]

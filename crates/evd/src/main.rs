@@ -14,6 +14,7 @@ mod errors;
 mod exports;
 mod facts;
 mod feed;
+mod guest_support;
 mod history;
 mod http;
 mod images;

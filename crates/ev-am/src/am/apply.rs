@@ -198,6 +198,7 @@ impl Am {
         let links_changed = new.partner != self.config.partner
             || new.link_listen != self.config.link_listen
             || new.link_partner != self.config.link_partner;
+        self.qemu.has_kvm = new.has_kvm;
         self.config = new;
         self.set_level3_limits();
         if links_changed {

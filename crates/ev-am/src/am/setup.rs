@@ -131,7 +131,7 @@ impl Am {
             known: identity.known().clone(),
             learned: Learned::read(&paths.learned()),
             learned_writer: Writer::default(),
-            qemu: Qemu::at(&config.qemu, config.qemu_data_dir.as_deref()),
+            qemu: Qemu { has_kvm: config.has_kvm, ..Qemu::at(&config.qemu, config.qemu_data_dir.as_deref()) },
             config,
             config_path: config_path.to_owned(),
             paths,

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ev_checkpoint::{Image, MemoryShape};
-use ev_vm::checkpoint::Standby as WaitingQemu;
+use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::ram::GuestMemory;
-use ev_vm::{Guest, GuestSpec, Qemu};
+use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
 
 use super::waiting::WaitingSpec;
 
@@ -16,6 +16,7 @@ const END_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub struct Prepared {
     pub qemu: WaitingQemu,
+    pub spare: Spare,
     pub image: Arc<Mutex<Image>>,
     shape: MemoryShape,
     /// Names of its devices.
@@ -81,9 +82,25 @@ fn misfit(here: (&str, &str), there: (&str, &str), is_known: bool) -> Option<Str
     })
 }
 
-/// Starts a QEMU that waits, and clears its memory.
-pub async fn prepare(qemu: &Qemu, spec: &GuestSpec) -> Result<Prepared, String> {
+/// Why a guest that runs with the accelerator `theirs` can't continue with that of this host.
+fn other_accelerator(ours: &Accelerator, theirs: Option<&str>) -> Option<String> {
+    theirs.filter(|theirs| *theirs != ours.name()).map(|_| match ours {
+        Accelerator::Tcg { reason } => format!("the guest runs under KVM, which the standby can't use: {reason}"),
+        Accelerator::Kvm => {
+            "the guest is emulated, and the standby uses KVM: run ev check on the guest's host, repair KVM \
+                             there, and restart the VM"
+                .to_owned()
+        }
+    })
+}
+
+/// Starts a QEMU that waits, clears its memory, and starts a spare one. `theirs` is the accelerator of the running guest.
+pub async fn prepare(qemu: &Qemu, spec: &GuestSpec, theirs: Option<&str>) -> Result<Prepared, String> {
     let accelerator = qemu.accelerator(&spec.user).await;
+    if let Some(why) = other_accelerator(&accelerator, theirs) {
+        return Err(why);
+    }
+    let spare = Spare::prepare(qemu, &accelerator, spec).await.map_err(|error| error.to_string())?;
     let waiting = WaitingQemu::prepare(qemu, &accelerator, spec).await.map_err(|error| error.to_string())?;
     let pid = waiting.guest().pid();
     ev_priority::lower_processors(pid);
@@ -100,7 +117,7 @@ pub async fn prepare(qemu: &Qemu, spec: &GuestSpec) -> Result<Prepared, String> 
         Image::new(memory).map_err(|error| error.to_string())
     });
     match cleared.await.map_err(|error| error.to_string()).and_then(|cleared| cleared) {
-        Ok(image) => Ok(Prepared { qemu: waiting, image: Arc::new(Mutex::new(image)), shape, devices }),
+        Ok(image) => Ok(Prepared { qemu: waiting, spare, image: Arc::new(Mutex::new(image)), shape, devices }),
         Err(why) => {
             end(waiting.guest()).await;
             Err(why)

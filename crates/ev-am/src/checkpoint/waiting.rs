@@ -12,7 +12,7 @@ use ev_core::checkpoint::{Epoch, PartnerClock, Session, Standby, StandbyAction, 
 use ev_core::ids::DiskId;
 use ev_core::time::Instant;
 use ev_failpoint::{Step, reach};
-use ev_vm::checkpoint::Standby as WaitingQemu;
+use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::{GuestSpec, Qemu};
 use ev_wire::lease::boot_time;
 use tokio::sync::{mpsc, oneshot};
@@ -23,6 +23,7 @@ use super::prepare::{self, Prepared, end};
 use super::{DiskHandles, QUEUE_MAX, memory_stream};
 use crate::links::{Channel, Stream};
 
+mod proof;
 #[cfg(test)]
 mod tests;
 
@@ -162,6 +163,8 @@ impl Waiting {
 enum Inner {
     Lane(LaneEvent),
     QemuGone(Session),
+    /// The spare QEMU has tried the first device state.
+    Tried(Session, Result<(), String>),
 }
 
 impl From<LaneEvent> for Inner {
@@ -191,6 +194,8 @@ async fn being_prepared(begun: &mut Option<Begun>) -> Result<Prepared, String> {
 struct Held {
     session: Session,
     qemu: WaitingQemu,
+    /// Until the first checkpoint is in the image: see [`proof`].
+    spare: Option<Spare>,
     image: Arc<Mutex<Image>>,
     applier: Applier,
     staged: BTreeMap<Epoch, Staged>,
@@ -351,6 +356,7 @@ impl Driver {
                     self.on_message(message).await;
                 }
             }
+            Inner::Tried(session, loaded) => self.first_tried(session, loaded),
             Inner::QemuGone(session) => {
                 if self.held.as_ref().is_some_and(|held| held.session == session) {
                     self.fail("the QEMU that waits here has ended; its log says why");
@@ -361,13 +367,14 @@ impl Driver {
 
     async fn on_message(&mut self, message: LaneMessage) {
         match message {
-            LaneMessage::Begin { session, disks, shape, qemu, machine, devices } => {
+            LaneMessage::Begin { session, disks, shape, qemu, machine, devices, accelerator } => {
                 tracing::info!(%session, "the active side begins a session");
                 self.let_go().await;
                 match prepare::fits(&self.spec, &qemu, &machine).await {
                     Ok(guest) => {
                         let qemu = self.spec.qemu.clone();
-                        let preparing = tokio::spawn(async move { prepare::prepare(&qemu, &guest).await });
+                        let preparing =
+                            tokio::spawn(async move { prepare::prepare(&qemu, &guest, accelerator.as_deref()).await });
                         self.begun = Some(Begun { session, disks, shape, devices, preparing });
                     }
                     Err(why) => self.refuse(session, why),
@@ -430,16 +437,18 @@ impl Driver {
             guest.exited().await;
             let _ = inner.send(Inner::QemuGone(session)).await;
         });
-        let Prepared { qemu, image, .. } = prepared;
+        let Prepared { qemu, spare, image, .. } = prepared;
         let decided = (Epoch::NONE, std::time::Instant::now());
         let (staged, stopped, clock) = (BTreeMap::new(), BTreeMap::new(), PartnerClock::default());
-        self.held = Some(Held { session, qemu, image, applier, staged, decided, stopped, clock });
+        self.held = Some(Held { session, qemu, spare: Some(spare), image, applier, staged, decided, stopped, clock });
         reach(Step::StandbyPrepared);
         self.tell(StandbyEvent::Begin { session, disks: begun.disks.into_iter().collect() });
     }
 
     fn on_staged(&mut self, notice: StagedNotice) {
         match notice {
+            StagedNotice::Staged { session, epoch: Epoch::FIRST, staged } => self.first_staged(session, staged),
+            StagedNotice::Applied { session, epoch: Epoch::FIRST } => self.first_applied(session),
             StagedNotice::Staged { session, epoch, staged } => {
                 let Some(held) = self.held.as_mut().filter(|held| held.session == session) else { return };
                 tracing::trace!(%epoch, "memory staged");
@@ -505,6 +514,8 @@ impl Driver {
                 }
             }
             StandbyAction::ApplyDisk { disk, epoch } => self.apply_disk(disk, epoch),
+            // It was applied for the proof.
+            StandbyAction::ApplyMemory { epoch: Epoch::FIRST } => {}
             StandbyAction::ApplyMemory { epoch } => {
                 let Some(held) = &mut self.held else { return };
                 let applying = held.staged.remove(&epoch).map(|staged| held.applier.apply(epoch, staged));

@@ -82,18 +82,11 @@ pub async fn attached(since: Generation, guest: Guest, orders: mpsc::Receiver<Or
             | RunState::Other(_),
         )) => true,
     };
-    let accelerator = tokio::time::timeout(STATUS_WAIT, accelerator_of(&guest)).await.ok().flatten();
+    let accelerator =
+        tokio::time::timeout(STATUS_WAIT, guest.accelerator()).await.ok().and_then(Result::ok).map(str::to_owned);
     let up = GuestNotice::Up { guest: guest.clone(), accelerator, running };
     let _ = notices.send((since, up)).await;
     keep(since, guest, None, orders, notices).await;
-}
-
-/// What a running QEMU says of its accelerator.
-async fn accelerator_of(guest: &Guest) -> Option<String> {
-    let qmp = guest.qmp().await.ok()?;
-    let answer = qmp.execute("query-kvm", serde_json::json!({})).await.ok()?;
-    let kvm = answer.get("enabled")?.as_bool()?;
-    Some(if kvm { "kvm" } else { "tcg" }.to_owned())
 }
 
 async fn keep(

@@ -103,6 +103,7 @@ impl Host {
             copy_rate_limit: None,
             turns: Turns { folder: self.folder.join("turns"), at_once: 1 },
             blackout_ms: 300,
+            has_kvm: false,
         };
         std::fs::write(self.folder.join("am.json"), serde_json::to_vec(&config).unwrap()).unwrap();
     }

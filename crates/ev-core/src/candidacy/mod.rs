@@ -56,7 +56,7 @@ pub enum Obstacle {
     )]
     OtherAccelerator { host: String, theirs: String, ours: String },
     #[error(
-        "the VM has the processor model of its host ({0}), which another host may not have: create the VM with a named model"
+        "the VM has the processor model of its host ({0}), which another host may not have: give the VM a named model (ev vm-set --cpu best)"
     )]
     HostProcessorModel(String),
     #[error(
@@ -76,7 +76,7 @@ pub enum Obstacle {
     )]
     NoMemoryFree { host: String, available_mib: u64, needed_mib: u64, purpose: &'static str },
     #[error(
-        "the processor of {host} does not have {missing}, which belongs to the VM's processor model {model}: create the VM again. It then gets a model that all hosts have"
+        "the processor of {host} does not have {missing}, which belongs to the VM's processor model {model}: give the VM a model that all hosts have (ev vm-set --cpu best), and restart it"
     )]
     ModelMissing { host: String, missing: String, model: String },
     #[error(
@@ -90,7 +90,7 @@ pub enum Obstacle {
     )]
     MemoryTrackingUntried(String),
     #[error(
-        "QEMU can't move the state of the VM's processor model {0} to another host: create the VM with another named model"
+        "QEMU can't move the state of the VM's processor model {0} to another host: give the VM another model (ev vm-set --cpu best)"
     )]
     ImmovableProcessorModel(String),
     #[error(
@@ -169,6 +169,7 @@ pub fn obstacles(question: &Question<'_>, state: &PoolState) -> Vec<Obstacle> {
             machine: vm.config.machine.clone(),
         });
     }
+    found.extend(model_obstacle(vm, level, partner));
     if let Some(home) = home {
         found.extend(processor_obstacles(vm, home, partner));
         if level == Level::System {
@@ -193,6 +194,16 @@ fn home_of(vm: &Vm) -> Option<HostId> {
         Power::On { .. } => vm.authority.active,
         Power::Off => vm.authority.active.or_else(|| vm.hosts.first().copied()),
     }
+}
+
+/// A guest that continues on the partner keeps its model. One that restarts there has the model of its next start.
+fn model_obstacle(vm: &Vm, level: Level, partner: &Member) -> Option<Obstacle> {
+    let model = if level == Level::System { vm.config.cpu_model.as_str() } else { vm.cpu_model_of_next_start() };
+    let missing = match partner.cpu.offer.as_ref().filter(|_| !is_immovable(model))?.lacks(model) {
+        Some(missing) => named(missing.iter().map(String::as_str).collect())?,
+        None => format!("a definition in QEMU {}", partner.qemu_version),
+    };
+    Some(Obstacle::ModelMissing { host: partner.name.clone(), missing, model: model.to_owned() })
 }
 
 fn processor_obstacles(vm: &Vm, home: &Member, partner: &Member) -> Vec<Obstacle> {
@@ -288,7 +299,8 @@ fn real_processor_obstacles(vm: &Vm, home: &Member, partner: &Member) -> Vec<Obs
         found.push(Obstacle::OtherMaker { host: partner.name.clone(), theirs, ours });
     }
     let model = vm.config.cpu_model.as_str();
-    if is_immovable(model) {
+    // `model_obstacle` has checked a partner that reports its models.
+    if is_immovable(model) || partner.cpu.offer.is_some() {
         return found;
     }
     // Of a model that is not known here, the guest may use whatever its host has.
@@ -317,7 +329,7 @@ fn model_flags(model: &str) -> Option<&'static [&'static str]> {
     }
 }
 
-/// The best processor model that all hosts can show.
+/// The processor model of new VMs while a member is too old for [`crate::processor::best`].
 #[must_use]
 pub fn common_model(state: &PoolState) -> &'static str {
     let has_v2 =

@@ -14,6 +14,7 @@ fn cpu(flags: &[&str]) -> CpuFacts {
         vendor: "GenuineIntel".to_owned(),
         flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
         accelerator: "kvm".to_owned(),
+        offer: None,
     }
 }
 
@@ -112,6 +113,22 @@ fn level_3_needs_processors_of_one_maker_and_with_all_of_the_model() {
     assert!(matches!(&lacking[..], [Obstacle::ModelMissing { missing, .. }] if missing == "sse4_2"), "{lacking:?}");
     assert_eq!(of("qemu64", less), []);
     assert!(matches!(&of("Cascadelake-Server", less)[..], [Obstacle::ModelMissing { .. }]));
+}
+
+#[test]
+fn a_partner_is_judged_by_the_models_that_its_qemu_reports() {
+    let with = |models: &[(&str, &[&str])]| {
+        at_level_3(|state| {
+            state.vms.values_mut().for_each(|vm| vm.config.cpu_model = "Haswell-v2".to_owned());
+            let owned = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
+            let models = models.iter().map(|(name, missing)| ((*name).to_owned(), owned(missing))).collect();
+            host(state, H2).cpu.offer = Some(crate::processor::Offer { models, ..Default::default() });
+        })
+    };
+    assert_eq!(with(&[("Haswell-v2", &[])]), []);
+    let lacking = with(&[("Haswell-v2", &["avx2"])]);
+    assert!(matches!(&lacking[..], [Obstacle::ModelMissing { missing, .. }] if missing == "avx2"), "{lacking:?}");
+    assert!(matches!(&with(&[])[..], [Obstacle::ModelMissing { missing, .. }] if missing.contains("QEMU")));
 }
 
 #[test]

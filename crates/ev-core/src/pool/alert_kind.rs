@@ -77,6 +77,15 @@ pub enum AlertKind {
     ReceiverAway { receiver: String, why: String },
     #[display("{why}. Requests are still carried out, but their records can be lost")]
     AuditTrailFails { host: HostId, why: String },
+    #[display(
+        "the host's processor lacks {}, which the processor model of {} has. These VMs can't continue on this host, and \
+         would start there without it",
+        features.join(", "),
+        vms.join(", ")
+    )]
+    ProcessorFeatureLost { host: HostId, features: Vec<String>, vms: Vec<String> },
+    #[display("KVM has worked on this host, but now a trial guest does not finish: {why}. VMs still start with KVM")]
+    KvmTrialFails { host: HostId, why: String },
     #[display("{why}")]
     StorageAway {
         host: HostId,
@@ -186,6 +195,10 @@ pub enum MemoryLack {
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \
                                 --isolation-address";
+const AUDIT_ACTION: &str = "free space in this folder, or repair its disk. The host tries again every 10 s";
+const FEATURE_ACTION: &str = "undo the change of firmware, microcode or kernel on this host (ev check shows whether KVM works). Or \
+                              give each VM another model (ev vm-set NAME --cpu best), and restart it";
+const KVM_ACTION: &str = "check the load and the kernel log of this host. It repeats the trial every minute";
 const REDUNDANCY_ACTION: &str = "start the other host again, or repair its disk. The disks are then copied automatically (ev \
                                  vm-sync shows the progress)";
 /// Each of both hosts has data that the other one lacks, so only a person can decide.
@@ -254,6 +267,8 @@ impl AlertKind {
             Self::CertificateKeyKnown => "certificate-key-known".to_owned(),
             Self::ReceiverAway { receiver, .. } => format!("receiver-away/{receiver}"),
             Self::AuditTrailFails { host, .. } => format!("audit-trail/{host}"),
+            Self::ProcessorFeatureLost { host, .. } => format!("processor-feature/{host}"),
+            Self::KvmTrialFails { host, .. } => format!("kvm-trial/{host}"),
             Self::StorageAway { host, storage, .. } => {
                 format!("storage-away/{host}{}", part_of_key(storage.as_deref()))
             }
@@ -308,9 +323,9 @@ impl AlertKind {
             Self::ReceiverAway { receiver, .. } => format!(
                 "check the server that the message names, or change the receiver (ev notify-add). Then try it: ev notify-test {receiver}"
             ),
-            Self::AuditTrailFails { .. } => {
-                "free space in this folder, or repair its disk. The host tries again every 10 s".into()
-            }
+            Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
+            Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
+            Self::KvmTrialFails { .. } => KVM_ACTION.into(),
             Self::StorageAway { .. } => {
                 "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all".into()
             }

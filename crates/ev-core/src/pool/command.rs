@@ -421,6 +421,7 @@ impl Command {
             Self::NetworkSet { .. } => FeatureLevel::UPLINKS,
             Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
+            Self::VmHardware { change: HardwareChange::CpuModel { .. }, .. } => FeatureLevel::PROCESSOR_MODELS,
             Self::VmHardware { .. } => FeatureLevel::HOT_PLUG,
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,
             Self::Maintenance { .. } => FeatureLevel::MAINTENANCE,

@@ -48,6 +48,7 @@ pub(crate) fn member(number: u64, kind: MemberKind) -> Member {
             vendor: "GenuineIntel".to_owned(),
             flags: BTreeSet::new(),
             accelerator: "kvm".to_owned(),
+            offer: None,
         },
         qemu_version: "7.2.0".to_owned(),
         machines: vec!["pc-q35-7.2".to_owned()],

@@ -73,6 +73,10 @@ pub enum HardwareChange {
     StartOrder {
         start_order: u32,
     },
+    /// Takes effect at the next start.
+    CpuModel {
+        model: String,
+    },
     /// Gives the VM a PCI bridge at its next start.
     AddBridge,
 }
@@ -99,6 +103,8 @@ pub enum HardwareNews {
     Resized { vcpus: u16, memory_mib: u32 },
     #[display("start order {start_order}")]
     StartOrder { start_order: u32 },
+    #[display("processor model {model}, from the next start on")]
+    CpuModel { model: String },
 }
 
 impl PoolState {
@@ -146,6 +152,7 @@ impl PoolState {
             }
             HardwareChange::Resize { size } => resize(self.vm_mut(id)?, size)?,
             HardwareChange::StartOrder { start_order } => self.vm_mut(id)?.config.start_order = start_order,
+            HardwareChange::CpuModel { model } => set_cpu_model(self.vm_mut(id)?, model),
             HardwareChange::AddBridge => ensure_bridge(self.vm_mut(id)?),
         }
         Ok(Outcome::Done)
@@ -239,6 +246,7 @@ impl PoolState {
                 Some(HardwareNews::Resized { vcpus, memory_mib })
             }
             HardwareChange::StartOrder { start_order } => Some(HardwareNews::StartOrder { start_order }),
+            HardwareChange::CpuModel { ref model } => Some(HardwareNews::CpuModel { model: model.clone() }),
             HardwareChange::AddDisk { .. }
             | HardwareChange::AddNic { .. }
             | HardwareChange::Plugged { .. }
@@ -360,6 +368,13 @@ fn resize(vm: &mut Vm, size: Size) -> Result<(), Refusal> {
     Ok(())
 }
 
+fn set_cpu_model(vm: &mut Vm, model: String) {
+    if vm.authority.power == Power::Off {
+        vm.config.cpu_model.clone_from(&model);
+    }
+    vm.next_cpu_model = Some(model).filter(|model| *model != vm.config.cpu_model);
+}
+
 fn take_size(vm: &mut Vm) {
     if let Some(Size { vcpus, memory_mib }) = vm.next_size.take() {
         (vm.config.vcpus, vm.config.memory_mib) = (vcpus, memory_mib);
@@ -375,6 +390,9 @@ pub(super) fn at_start(vm: &mut Vm, unix_ms: u64, keeps_disks: bool) -> Vec<Disk
         vm.config.devices = devices;
     }
     take_size(vm);
+    if let Some(model) = vm.next_cpu_model.take() {
+        vm.config.cpu_model = model;
+    }
     let leaves = |presence| presence == Presence::UntilNextStart;
     let leaving = vm.config.disks.iter().filter(|disk| leaves(disk.presence) && !keeps_disks);
     let disks: Vec<DiskId> = leaving.map(|disk| disk.id).collect();

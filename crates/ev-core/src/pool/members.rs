@@ -13,6 +13,7 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use super::tokens::{TokenPurpose, UsedBy};
 use crate::ids::MemberId;
+use crate::processor::Offer;
 
 /// Most members of a pool; one more is refused.
 pub const MEMBERS_MAX: usize = 16;
@@ -75,6 +76,9 @@ pub struct CpuFacts {
     pub flags: BTreeSet<String>,
     /// Accelerator that guests will run with: `kvm` or `tcg`.
     pub accelerator: String,
+    /// The processor models that guests can have here. `None`: the host has not reported them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offer: Option<Offer>,
 }
 
 impl PoolState {

@@ -93,6 +93,7 @@ impl PoolState {
             next_devices: None,
             reverting: None,
             next_size: None,
+            next_cpu_model: None,
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,

@@ -105,6 +105,18 @@ impl Accelerator {
         }
     }
 
+    /// The accelerator of a host that has had KVM, and the failure of its trial that is ignored. A busy host can be too
+    /// slow for the trial, and emulation would end Level 3 for all its VMs.
+    #[must_use]
+    pub fn after_kvm(self) -> (Self, Option<TrialFailure>) {
+        match self {
+            Self::Tcg { reason: WhyNotKvm::TrialFailed(failure @ TrialFailure::TimedOut { .. }) } => {
+                (Self::Kvm, Some(failure))
+            }
+            other => (other, None),
+        }
+    }
+
     /// A sentence for people if guests are emulated.
     #[must_use]
     pub fn notice(&self) -> Option<String> {
@@ -123,12 +135,24 @@ impl fmt::Display for Accelerator {
     }
 }
 
+/// The results of trials, by program and user.
+static TRIED: Mutex<BTreeMap<(PathBuf, QemuUser), Accelerator>> = Mutex::const_new(BTreeMap::new());
+
 impl Qemu {
-    /// How guests run on this host as `user`: KVM if a trial guest ran on it to its end, else TCG. Tried once per
-    /// process, installation and user.
+    /// How guests run on this host as `user`: KVM if a trial guest ran on it to its end, else TCG. The trial runs once per
+    /// process, installation and user, and not at all if the host [has KVM](Self::has_kvm).
     pub async fn accelerator(&self, user: &QemuUser) -> Accelerator {
-        static KNOWN: Mutex<BTreeMap<(PathBuf, QemuUser), Accelerator>> = Mutex::const_new(BTreeMap::new());
-        let mut known = KNOWN.lock().await;
+        // A person can repair these at any time.
+        if !Path::new("/dev/kvm").exists() {
+            return Accelerator::Tcg { reason: WhyNotKvm::NoDevice };
+        }
+        if User::find(user).is_ok_and(|found| !found.may_use(Path::new("/dev/kvm"))) {
+            return Accelerator::Tcg { reason: WhyNotKvm::NotPermitted { user: user.to_string() } };
+        }
+        if self.has_kvm {
+            return Accelerator::Kvm;
+        }
+        let mut known = TRIED.lock().await;
         let key = (self.program.clone(), user.clone());
         if let Some(accelerator) = known.get(&key) {
             return accelerator.clone();
@@ -138,13 +162,13 @@ impl Qemu {
         accelerator
     }
 
+    /// Repeats the trial. [`Self::accelerator`] answers with the old result meanwhile, and with the new one afterwards.
+    pub async fn try_kvm_again(&self, user: &QemuUser) {
+        let accelerator = self.try_kvm(user).await;
+        TRIED.lock().await.insert((self.program.clone(), user.clone()), accelerator);
+    }
+
     async fn try_kvm(&self, user: &QemuUser) -> Accelerator {
-        if !Path::new("/dev/kvm").exists() {
-            return Accelerator::Tcg { reason: WhyNotKvm::NoDevice };
-        }
-        if User::find(user).is_ok_and(|found| !found.may_use(Path::new("/dev/kvm"))) {
-            return Accelerator::Tcg { reason: WhyNotKvm::NotPermitted { user: user.to_string() } };
-        }
         let mut result = self.run_trial("kvm", user).await;
         if matches!(result, Err(TrialFailure::TimedOut { .. })) {
             // The host may just have been busy, and to be wrong makes guests slow for long.
@@ -171,6 +195,7 @@ impl Qemu {
             inherited: vec![kernel],
             pid_file: None,
             control_group: None,
+            ends_with_parent: true,
             output: output.try_clone().map_err(not_started)?,
         };
         let process = spawn(spec).and_then(Process::watch).map_err(not_started)?;
@@ -245,14 +270,14 @@ fn trial_arguments(qemu: &Qemu, accelerator: &str, kernel: &OwnedFd) -> Vec<OsSt
     arguments
 }
 
-fn memfd(name: &str, content: &[u8]) -> std::io::Result<OwnedFd> {
+pub(crate) fn memfd(name: &str, content: &[u8]) -> std::io::Result<OwnedFd> {
     let fd = rustix::fs::memfd_create(name, MemfdFlags::CLOEXEC)?;
     let mut file = File::from(fd);
     std::io::Write::write_all(&mut file, content)?;
     Ok(file.into())
 }
 
-fn read_all(output: &mut File) -> String {
+pub(crate) fn read_all(output: &mut File) -> String {
     // The offset is shared with QEMU's standard output: put back where QEMU writes on, which is the end.
     let mut bytes = Vec::new();
     let read = output
@@ -279,6 +304,17 @@ mod tests {
             judge(None, "PLKVM internal error. Suberror: 1\nRAX=0"),
             Err(TrialFailure::Kvm { stages, error }) if stages == "PL" && error == "KVM internal error. Suberror: 1"
         ));
+    }
+
+    #[test]
+    fn a_host_that_has_had_kvm_keeps_it_after_a_slow_trial_and_only_then() {
+        let without = |reason| Accelerator::Tcg { reason };
+        let slow = TrialFailure::TimedOut { stages: "PL".to_owned() };
+        assert_eq!(without(WhyNotKvm::TrialFailed(slow.clone())).after_kvm(), (Accelerator::Kvm, Some(slow)));
+        let broken = WhyNotKvm::TrialFailed(TrialFailure::Kvm { stages: String::new(), error: String::new() });
+        for reason in [WhyNotKvm::NoDevice, broken] {
+            assert_eq!(without(reason.clone()).after_kvm(), (without(reason), None));
+        }
     }
 
     #[tokio::test]

@@ -3,9 +3,9 @@
 use ev_core::vm::{Bus, DISKS_MAX, GuestSystem, NICS_MAX, NicModel};
 use serde_json::{Value, json};
 
-use super::{Arguments, DISK_BOOT_INDEX, disk_node, nbd_node, nic_name, slot};
+use super::{Arguments, DISK_BOOT_INDEX, disk_node, empty_node, nbd_node, nic_name, slot};
 use crate::qemu::machine_version;
-use crate::spec::{AGENT_SOCKET, BootSource, DiskSource, GuestSpec, NicSource, from_qemu_dir};
+use crate::spec::{AGENT_SOCKET, BootSource, DiskSource, GuestSpec, NicSource, StartState, from_qemu_dir};
 
 const USB_SLOT: usize = 0x03;
 const FIRST_DISK_SLOT: usize = 0x04;
@@ -18,6 +18,9 @@ const BRIDGE: &str = "bridge";
 const BRIDGE_SLOT: usize = 0x1d;
 const FIRST_DISK_SLOT_BEHIND_BRIDGE: usize = 0x01;
 const FIRST_NIC_SLOT_BEHIND_BRIDGE: usize = FIRST_DISK_SLOT_BEHIND_BRIDGE + DISKS_MAX;
+
+/// The size of a disk is no part of the device state.
+const EMPTY_DISK_BYTES: u64 = 1 << 30;
 
 /// Disks of one SATA controller.
 const SATA_PORTS: usize = 6;
@@ -75,7 +78,10 @@ pub(crate) fn disk(spec: &GuestSpec, disk: &DiskSource) -> Parts {
     // The guest sees a write cache and flushes it; a failed request stops the guest rather than reaching it.
     let handling =
         json!({"drive": node, "serial": disk.serial, "write-cache": "on", "werror": "stop", "rerror": "stop"});
-    let behind = nbd_node(&node, &from_qemu_dir(&spec.paths, &disk.nbd_socket));
+    let behind = match spec.start {
+        StartState::Never => empty_node(&node, EMPTY_DISK_BYTES),
+        _ => nbd_node(&node, &from_qemu_dir(&spec.paths, &disk.nbd_socket)),
+    };
     Parts { behind, device: with(device, handling) }
 }
 

@@ -5,6 +5,7 @@ mod flash;
 mod pause;
 mod processors;
 mod saving;
+mod spare;
 mod standby;
 mod stream;
 
@@ -12,5 +13,6 @@ pub use capture::{
     AroundPause, AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes,
 };
 pub use processors::{Processors, WatchError};
+pub use spare::Spare;
 pub use standby::{LOAD_TIME_MAX, PrepareError, RestoreError, ResumeTimes, Standby};
 pub use stream::{DEVICE_STATE_BYTES_MAX, IncomingStream, StateError, check_state, incoming_stream};

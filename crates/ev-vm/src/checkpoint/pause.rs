@@ -81,8 +81,10 @@ impl Checkpointer {
 
     /// Runs `pause`, which must call [`Self::stopping`] when it has told QEMU to stop.
     fn announced<T>(&mut self, pause: impl FnOnce(&mut Self) -> T) -> T {
-        while self.stays_stopped {
-            std::thread::park();
+        if self.stays_stopped {
+            loop {
+                std::thread::park();
+            }
         }
         self.around.iter_mut().for_each(|around| around.before());
         let outcome = pause(self);

@@ -26,7 +26,7 @@ use crate::qemu::Qemu;
 use crate::qmp::{Event, EventKind, Qmp, QmpError};
 use crate::ram::{GuestMemory, TrackError};
 use crate::socket::connect_to_qemu;
-use crate::spec::{GuestPaths, GuestSpec, INCOMING_SOCKET, StartState};
+use crate::spec::{GuestSpec, INCOMING_SOCKET, StartState};
 
 /// How long the loading of a device state may take.
 pub const LOAD_TIME_MAX: Duration = Duration::from_secs(10);
@@ -76,7 +76,6 @@ pub struct Standby {
     guest: Guest,
     qmp: Qmp,
     memory: GuestMemory,
-    paths: GuestPaths,
     machine: String,
     variables: Option<Vec<u8>>,
 }
@@ -91,11 +90,9 @@ impl Standby {
         let mut spec = spec.clone();
         spec.start = StartState::Waiting;
         let guest = Guest::start(qemu, accelerator, &spec).await?;
-        match Self::listen(&guest, &spec).await {
-            Ok((qmp, memory)) => {
-                let (paths, machine) = (spec.paths, spec.machine);
-                Ok(Self { guest, qmp, memory, paths, machine, variables: None })
-            }
+        let listening = async { Ok((GuestMemory::of_process(guest.pid())?, listen(&guest).await?)) };
+        match listening.await {
+            Ok((memory, qmp)) => Ok(Self { guest, qmp, memory, machine: spec.machine, variables: None }),
             Err(error) => {
                 if let Err(kill) = guest.kill() {
                     tracing::error!(pid = guest.pid(), %kill, "could not end a half-prepared QEMU; end it by hand");
@@ -103,16 +100,6 @@ impl Standby {
                 Err(error)
             }
         }
-    }
-
-    async fn listen(guest: &Guest, spec: &GuestSpec) -> Result<(Qmp, GuestMemory), PrepareError> {
-        let memory = GuestMemory::of_process(guest.pid())?;
-        let qmp = guest.qmp().await?;
-        let events = json!({ "capabilities": [{ "capability": "events", "state": true }] });
-        qmp.execute("migrate-set-capabilities", events).await?;
-        tracing::debug!(vm = spec.name, "a waiting QEMU listens");
-        qmp.execute("migrate-incoming", json!({ "uri": format!("unix:{INCOMING_SOCKET}") })).await?;
-        Ok((qmp, memory))
     }
 
     /// Its memory, to be brought to the checkpoint's before [`Self::resume`].
@@ -139,42 +126,52 @@ impl Standby {
     pub async fn resume(self, device_state: &[u8]) -> Result<(Guest, ResumeTimes), RestoreError> {
         let start = Instant::now();
         let mut times = ResumeTimes::default();
-        let mut events = self.qmp.events();
-        self.send(device_state).await?;
-        times.sent = start.elapsed();
-        match timeout(LOAD_TIME_MAX, loaded(&mut events)).await {
-            Ok(Loaded::Completed) => {}
-            Ok(Loaded::Failed) => return Err(RestoreError::Refused { log: self.guest.log_tail() }),
-            Ok(Loaded::Closed) => {
-                let exit = self.guest.exited().await;
-                return Err(RestoreError::Ended { exit, log: self.guest.log_tail() });
-            }
-            Err(_) => return Err(RestoreError::TimedOut { log: self.guest.log_tail() }),
-        }
+        let stream = incoming_stream(&self.machine, device_state, self.variables.as_deref())?;
+        times.sent = load(&self.guest, &self.qmp, stream).await? - start;
         times.loaded = start.elapsed();
         reach(Step::TakeoverLoaded);
         self.qmp.cont().await?;
         times.running = start.elapsed();
         Ok((self.guest, times))
     }
+}
 
-    async fn send(&self, device_state: &[u8]) -> Result<(), RestoreError> {
-        let IncomingStream { head, sections, tail } =
-            incoming_stream(&self.machine, device_state, self.variables.as_deref())?;
-        let write = async {
-            let mut stream = UnixStream::from_std(connect_to_qemu(&self.paths.incoming())?)?;
-            stream.write_all(&head).await?;
-            stream.write_all(sections).await?;
-            stream.write_all(&tail).await?;
-            stream.shutdown().await
-        };
-        let sent = timeout(LOAD_TIME_MAX, write).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        match sent {
-            Ok(()) => Ok(()),
-            // It refused what came before; its own words say more.
-            Err(error) if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => Ok(()),
-            Err(source) => Err(RestoreError::Send { source, log: self.guest.log_tail() }),
-        }
+/// Lets a QEMU that was started with `-incoming defer` listen for a device state.
+pub(super) async fn listen(guest: &Guest) -> Result<Qmp, QmpError> {
+    let qmp = guest.qmp().await?;
+    let events = json!({ "capabilities": [{ "capability": "events", "state": true }] });
+    qmp.execute("migrate-set-capabilities", events).await?;
+    qmp.execute("migrate-incoming", json!({ "uri": format!("unix:{INCOMING_SOCKET}") })).await?;
+    Ok(qmp)
+}
+
+/// Has a QEMU that listens load a device state. Returns when the state had been sent.
+pub(super) async fn load(guest: &Guest, qmp: &Qmp, stream: IncomingStream<'_>) -> Result<Instant, RestoreError> {
+    let mut events = qmp.events();
+    send(guest, stream).await?;
+    let sent = Instant::now();
+    match timeout(LOAD_TIME_MAX, loaded(&mut events)).await {
+        Ok(Loaded::Completed) => Ok(sent),
+        Ok(Loaded::Failed) => Err(RestoreError::Refused { log: guest.log_tail() }),
+        Ok(Loaded::Closed) => Err(RestoreError::Ended { exit: guest.exited().await, log: guest.log_tail() }),
+        Err(_) => Err(RestoreError::TimedOut { log: guest.log_tail() }),
+    }
+}
+
+async fn send(guest: &Guest, IncomingStream { head, sections, tail }: IncomingStream<'_>) -> Result<(), RestoreError> {
+    let write = async {
+        let mut stream = UnixStream::from_std(connect_to_qemu(&guest.paths().incoming())?)?;
+        stream.write_all(&head).await?;
+        stream.write_all(sections).await?;
+        stream.write_all(&tail).await?;
+        stream.shutdown().await
+    };
+    let sent = timeout(LOAD_TIME_MAX, write).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+    match sent {
+        Ok(()) => Ok(()),
+        // It refused what came before; its own words say more.
+        Err(error) if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => Ok(()),
+        Err(source) => Err(RestoreError::Send { source, log: guest.log_tail() }),
     }
 }
 

@@ -58,10 +58,11 @@ pub struct VmImportArgs {
 
 #[derive(Debug, Args)]
 #[group(id = "change", required = true, multiple = true, args = [
-    "name", "labels", "vcpus", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
+    "name", "labels", "vcpus", "cpu", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
 ])]
 #[command(after_help = "Examples:
   ev vm-set web01 --memory 4096 --vcpus 4
+  ev vm-set web01 --cpu best
   ev vm-set web01 --cd none
   ev vm-set web01 --cd rescue.iso --boot-cd-once && ev vm-reboot web01
   ev vm-set win01 --nic virtio
@@ -85,6 +86,9 @@ pub struct VmSetArgs {
     /// Virtual processors
     #[arg(long)]
     pub vcpus: Option<u16>,
+    /// Processor model of QEMU, such as EPYC-Rome-v2 or Haswell-v4,-avx2; `best` for the best one that its hosts have
+    #[arg(long, value_name = "best|MODEL")]
+    pub cpu: Option<String>,
     /// Memory in MiB
     #[arg(long, value_name = "MIB")]
     pub memory: Option<u32>,
@@ -175,6 +179,9 @@ pub struct Hardware {
     /// Virtual processors [default: 1]
     #[arg(long)]
     pub vcpus: Option<u16>,
+    /// Processor model of QEMU, such as EPYC-Rome-v2 or Haswell-v4,-avx2 [default: the best one that all hosts have]
+    #[arg(long, value_name = "best|MODEL")]
+    pub cpu: Option<String>,
     /// A network adapter on this network, repeatable
     #[arg(long = "nic", value_name = "NETWORK[,mac=ADDRESS]")]
     pub nics: Vec<String>,

@@ -191,7 +191,7 @@ async fn show(client: &Client, format: Format, vm: &str) -> Result<(), Failure> 
             ("Level 3", vm.level3.as_ref().map_or_else(|| "-".to_owned(), |level3| level3_state(&level3.state))),
             ("Generation", vm.generation.to_string()),
             ("Hardware", hardware(vm)),
-            ("Processor", vm.cpu_model.clone()),
+            ("Processor", processor(vm)),
             ("Accelerator", or_dash(vm.accelerator.as_deref())),
             ("Start order", vm.start_order.to_string()),
             ("Labels", super::vm::labels(vm)),
@@ -210,11 +210,21 @@ async fn show(client: &Client, format: Format, vm: &str) -> Result<(), Failure> 
             let (index, size, until) = (disk.index, bytes(disk.size_bytes), output::time(disk.kept_until));
             text.push_str(&format!("\nDisk {index} with {size} was removed. Its files are kept until {until}"));
         }
+        if let Some(better) = &vm.better_cpu_model {
+            let name = &vm.name;
+            text.push_str(&format!("\nA better processor model is available: {better}"));
+            text.push_str(&format!("\nTo get it: ev vm-set {name} --cpu best. Then restart the VM"));
+        }
         for trouble in &vm.troubles {
             text.push_str(&format!("\n! {trouble}"));
         }
         text
     })
+}
+
+fn processor(vm: &VmView) -> String {
+    let next = vm.next_cpu_model.as_ref().map(|next| format!("; from the next start on: {next}"));
+    format!("{}{}", vm.cpu_model, next.unwrap_or_default())
 }
 
 fn hardware(vm: &VmView) -> String {

@@ -55,6 +55,7 @@ pub async fn new(
         name,
         vcpus: hardware.vcpus.unwrap_or(VCPUS),
         memory_mib: hardware.memory.unwrap_or(MEMORY_MIB),
+        cpu_model: hardware.cpu,
         uefi: hardware.uefi,
         windows: hardware.windows,
         boot: BootSpec::Disk,
@@ -190,6 +191,7 @@ pub async fn set(client: &Client, format: Format, arguments: VmSetArgs) -> Resul
         name: arguments.name.clone(),
         vcpus: arguments.vcpus,
         memory_mib: arguments.memory,
+        cpu_model: arguments.cpu,
         start_order: arguments.start_order,
         labels: super::pool::replacing(arguments.labels),
     };

@@ -166,6 +166,7 @@ impl Work {
                 self.engine.host_put_aside(host.id, status.kept.put_aside);
                 self.engine.host_storage_away(host.id, status.kept.storage_away);
                 self.engine.host_audit_trouble(host.id, status.audit_trouble);
+                self.engine.host_kvm_trouble(host.id, status.kvm_trouble);
                 self.engine.host_folders(host.id, status.folders);
             }
         }

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ev_core::features::FeatureLevel;
 use ev_core::pool::Command;
 
 use crate::app::App;
+use crate::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::pool::record::own_record;
 
@@ -23,7 +25,17 @@ pub async fn keep_true(app: Arc<App>, member: Arc<Member>) {
             return;
         };
         let Some(record) = known.members.get(&member.host) else { return };
-        match own_record(&app, record.id, record.uuid).await {
+        if record.cpu.accelerator == "kvm" {
+            app.guest_support.remember_kvm();
+        }
+        let mut own = own_record(&app, record.id, record.uuid).await;
+        // An older pool master would drop the models, and this host would report them again and again.
+        if let Some(own) =
+            own.as_mut().ok().filter(|_| known.features_at(unix_ms_now()) < FeatureLevel::PROCESSOR_MODELS)
+        {
+            own.cpu.offer.clone_from(&record.cpu.offer);
+        }
+        match own {
             Ok(own) if own == *record => trouble.clear(),
             Ok(own) => {
                 tracing::info!("this host has changed: telling the pool");
@@ -38,5 +50,6 @@ pub async fn keep_true(app: Arc<App>, member: Arc<Member>) {
             Err(_) => {}
         }
         tokio::time::sleep(INTERVAL).await;
+        app.guest_support.repeat_trial(&app.qemu, &app.trial_user()).await;
     }
 }

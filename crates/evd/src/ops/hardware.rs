@@ -18,7 +18,7 @@ use ev_core::vm::{
 use uuid::Uuid;
 
 use super::ask_am::check_manager;
-use super::{Call, cd, disk_places, jobs, labels, moves, new_disks, new_vm, resolve};
+use super::{Call, cd, disk_places, jobs, labels, moves, new_disks, new_vm, placement, resolve};
 use crate::errors::refuse;
 use crate::pool::member::Member;
 use crate::pool::refusals::of_state;
@@ -227,6 +227,7 @@ pub async fn change(call: &Call, vm: &str, change: VmChange) -> Result<Done, Api
         new_vm::check_size(size.vcpus, size.memory_mib)?;
         check_room(member, &state, vm, size, before)?;
     }
+    let cpu_model = change.cpu_model.map(|asked| cpu_model(member, &state, vm, &asked)).transpose()?;
     let hardware = |change| Command::VmHardware { id: vm.id, change };
     let label = change.labels.map(|labels| labels::replace(call, vm.id, labels)).transpose()?;
     let name = change.name.filter(|name| *name != vm.name);
@@ -245,12 +246,24 @@ pub async fn change(call: &Call, vm: &str, change: VmChange) -> Result<Done, Api
         steps.propose(hardware(HardwareChange::Resize { size })).await?;
         notes = cd::at_next_start(vm);
     }
+    if let Some(model) = cpu_model.filter(|model| model != vm.cpu_model_of_next_start()) {
+        steps.propose(hardware(HardwareChange::CpuModel { model })).await?;
+        notes = cd::at_next_start(vm);
+    }
     // The name changes last. If an earlier change fails, the client can send the same request again, and the VM still
     // has the name in that request.
     if let Some(name) = name {
         call.propose(Command::VmRename { id: vm.id, name }).await?;
     }
     Ok(Done::noting(notes))
+}
+
+/// An older Availability Manager could not start the guest with the new model.
+fn cpu_model(member: &Member, state: &PoolState, vm: &Vm, asked: &str) -> Result<String, ApiError> {
+    let model = placement::cpu_model(state, Some(vm), Some(asked))?;
+    let mut hosts = state.hosts().filter(|host| vm.hosts.contains(&host.id));
+    hosts.try_for_each(|host| check_manager(member, vm, host, FeatureLevel::PROCESSOR_MODELS))?;
+    Ok(model)
 }
 
 /// Whether all hosts of the VM have the processors and the memory. Processors and memory that the VM has already are not checked.

@@ -6,7 +6,6 @@ use ev_api::library::LibraryView;
 use ev_api::storage::DiskPlaces;
 use ev_api::vm::{BootSpec, DiskSpec, NicSpec, VmCreate};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::candidacy::common_model;
 use ev_core::features::FeatureLevel;
 use ev_core::ids::{DiskId, MacAddress};
 use ev_core::pool::{Member as PoolMember, PoolState, Refusal};
@@ -56,6 +55,10 @@ pub async fn config(
     request: &VmCreate,
 ) -> Result<VmConfig, ApiError> {
     let member = &call.member;
+    if let Some(why) = placement::without_disks(member, home) {
+        return Err(ApiError::new(ErrorCode::Refused, why));
+    }
+    let cpu_model = placement::cpu_model(state, None, request.cpu_model.as_deref())?;
     let mut disks = Vec::new();
     for (place, spec) in request.disks.iter().enumerate() {
         disks.push(DiskConfig {
@@ -71,7 +74,7 @@ pub async fn config(
         firmware: if request.uefi { Firmware::Uefi } else { Firmware::Bios },
         firmware_disk: firmware_disk.map(|disk| DiskConfig { begins_with_data: has_variables, ..disk }),
         machine: placement::machine(state, home)?,
-        cpu_model: common_model(state).to_owned(),
+        cpu_model,
         boot: boot(member, &request.boot)?,
         disks,
         nics: nics(state, &request.nics)?,

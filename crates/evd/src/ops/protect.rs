@@ -9,6 +9,7 @@ use ev_core::candidacy::{
 };
 use ev_core::ids::HostId;
 use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState};
+use ev_core::processor;
 use ev_core::vm::{Level, Vm};
 
 use super::placement::least_used;
@@ -53,7 +54,8 @@ fn against(member: &Member, state: &PoolState, vm: &Vm, level: Level, partner: &
         home_available_mib: home.and_then(|status| status.available_mib),
         partner_available_mib: status.as_ref().and_then(|status| status.available_mib),
     };
-    obstacles(&question, state).iter().map(ToString::to_string).collect()
+    let found = obstacles(&question, state).into_iter().map(|obstacle| obstacle.to_string());
+    found.chain(super::placement::without_disks(member, partner)).collect()
 }
 
 /// The host that stays one of the VM's whatever its level. Not one that was left behind.
@@ -112,6 +114,10 @@ fn worth_knowing(state: &PoolState, vm: &Vm, level: Level) -> Vec<String> {
     if level == Level::System {
         notes.extend(state.hosts().filter_map(limitations));
         notes.extend(costly_adapters(vm));
+        if let Some(home) = stays(state, vm).and_then(|home| state.members.get(&home)) {
+            let others = processor::hosts_for(state, Some(vm));
+            notes.extend(others.into_iter().filter_map(|other| processor::other_tsc_rate(home, other)));
+        }
     }
     if state.hosts().any(|host| host.cpu.accelerator == "tcg") {
         notes.push("guests are emulated (TCG) on at least one host, so they are slow there".to_owned());

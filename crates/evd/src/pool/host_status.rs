@@ -8,7 +8,7 @@ use ev_core::availability::master::Storage;
 use super::member::Member;
 use super::reports::{Heard, HostStatus};
 use crate::app::App;
-use crate::{clock, facts};
+use crate::{clock, facts, guest_support};
 
 /// Of this host, now.
 pub async fn here(app: &App, member: &Member) -> HostStatus {
@@ -22,6 +22,9 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         Ok((_, accelerator)) => (accelerator.to_string(), accelerator.notice().into_iter().collect()),
         Err(error) => ("none".to_owned(), vec![error.message]),
     };
+    let kvm_trouble = app.guest_support.accelerator(&app.qemu, &app.trial_user()).await.1;
+    let io_uring_trouble = guest_support::io_uring_trouble();
+    troubles.extend(io_uring_trouble.clone());
     troubles.extend(app.machine.notice().map(str::to_owned));
     let silent = member.snmp_trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
     troubles.extend(silent.map(|why| format!("SNMP: {why}")));
@@ -40,6 +43,8 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         heard: heard.collect(),
         troubles,
         audit_trouble: app.audit.trouble(),
+        kvm_trouble: kvm_trouble.map(|failure| failure.to_string()),
+        io_uring_trouble,
         kept: app.kept.borrow().clone(),
         vms_folder: app.config.state_dir.join("vms").display().to_string(),
         folders: app.folders.borrow().iter().map(|(id, found)| (*id, found.view.clone())).collect(),

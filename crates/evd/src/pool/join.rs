@@ -165,9 +165,12 @@ pub async fn admit(member: &Member, request: JoinRequest) -> Result<JoinAnswer, 
             }
             let warnings = check_fit(&state, &request)?;
             let knows = |level| state.features_at(unix_ms_now()) >= level;
+            let mut record = Box::new(request.record.clone());
+            // An older member would drop the models. The host reports them when all members know them.
+            record.cpu.offer.take_if(|_| !knows(FeatureLevel::PROCESSOR_MODELS));
             let command = Command::MemberJoin {
                 token_hash: hash,
-                member: Box::new(request.record.clone()),
+                member: record,
                 request: knows(FeatureLevel::TOKEN_RIGHTS).then_some(its_request),
                 key: key_of_request(&request.key_request).filter(|_| knows(FeatureLevel::KNOWN_KEYS)),
             };

@@ -27,6 +27,7 @@ pub async fn own_record(app: &App, id: MemberId, uuid: Uuid) -> Result<PoolMembe
             vendor: app.machine.cpu_vendor.clone(),
             flags: app.machine.cpu_features.clone(),
             accelerator: accelerator.name().to_owned(),
+            offer: app.guest_support.offer(&app.qemu, qemu.version, &accelerator, &app.trial_user()).await,
         },
         qemu_version: qemu.version.to_string(),
         machines: qemu.machines.into_iter().filter(|machine| machine.starts_with("pc-q35-")).collect(),

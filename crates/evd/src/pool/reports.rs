@@ -46,6 +46,12 @@ pub struct HostStatus {
     /// Why the audit trail can't be written, if so.
     #[serde(default)]
     pub audit_trouble: Option<String>,
+    /// Why the trial of KVM fails, on a host that uses KVM all the same.
+    #[serde(default)]
+    pub kvm_trouble: Option<String>,
+    /// Why the host can't serve the disks of VMs, if so.
+    #[serde(default)]
+    pub io_uring_trouble: Option<String>,
     /// Disks that are there for no VM.
     #[serde(default)]
     pub kept: Kept,

@@ -227,6 +227,7 @@ pub async fn while_heard<T>(mut ask: impl AsyncFnMut() -> Result<T, ClientError>
 /// A small VM with one disk, on whichever host the pool chooses.
 pub fn small_vm(name: &str) -> VmCreate {
     VmCreate {
+        cpu_model: None,
         name: name.to_owned(),
         vcpus: 1,
         memory_mib: 64,

@@ -38,6 +38,7 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LAST: Duration = Duration::from_secs(30);
 const LASTED: Duration = Duration::from_secs(10);
+const DISK_LINK_LOST: &str = "a disk's link was lost";
 
 pub struct Driver {
     spec: ActiveSpec,
@@ -72,6 +73,8 @@ pub struct Driver {
     snapshots: SnapshotOrders,
     /// The standby was quicker than this host's disks. The engine ignores a confirmation of an epoch that it believes to be running.
     early_confirmation: Option<Event>,
+    /// The last session that has ended.
+    last_session: Option<Session>,
     /// The newest record, while it must not free frames, because flushes of an earlier process may be unfinished.
     withheld_record: Option<Standing>,
 }
@@ -124,6 +127,7 @@ impl Driver {
             turn,
             snapshots: SnapshotOrders::default(),
             early_confirmation: None,
+            last_session: None,
             withheld_record,
         }
     }
@@ -240,7 +244,7 @@ impl Driver {
             Order::DiskLinkDown => {
                 // A session that writes ahead does not outlive a disk's link: what was on it may be lost.
                 if self.work.is_some() {
-                    self.end_because("a disk's link was lost");
+                    self.end_because(DISK_LINK_LOST);
                     self.tell(Event::LinkDown);
                     self.linked = false;
                     self.link();
@@ -307,6 +311,9 @@ impl Driver {
                 if self.work.as_ref().is_some_and(|work| work.session == session) {
                     tracing::warn!(%session, why, "the standby can't go on with the session");
                     self.end_because(&why);
+                } else if self.last_session == Some(session) && self.stats.last_end.as_deref() == Some(DISK_LINK_LOST) {
+                    // A standby that refuses also closes the links of its disks, and that can be noticed first.
+                    self.stats.last_end = Some(why);
                 }
                 self.tell(Event::Refused { session });
             }
@@ -371,7 +378,7 @@ impl Driver {
     fn started(&mut self, started: Result<Started, String>) {
         let (Some(work), Some(lane)) = (&mut self.work, &self.lane) else { return };
         match started {
-            Ok(Started { capture, processors, buffers, version, devices }) => {
+            Ok(Started { capture, processors, buffers, version, devices, accelerator }) => {
                 work.capture = Some(capture);
                 work.processors = Some(processors);
                 work.free = buffers;
@@ -383,6 +390,7 @@ impl Driver {
                     qemu: version,
                     machine: self.spec.machine.clone(),
                     devices,
+                    accelerator: Some(accelerator.to_owned()),
                 });
             }
             Err(why) => self.failed(&why),
@@ -407,7 +415,7 @@ impl Driver {
             work.pending = Some(Pending::Pass);
             self.work_on();
         } else {
-            self.tell(Event::Filled { session });
+            self.flush_before_first_pause(session);
         }
     }
 
@@ -497,7 +505,7 @@ impl Driver {
             Wish::No(why) => why.clone(),
             Wish::Yes => "the standby was silent, or the pool counts on it no more".to_owned(),
         });
-        self.stats.last_end = Some(why.clone());
+        (self.last_session, self.stats.last_end) = (Some(work.session), Some(why.clone()));
         tracing::warn!(session = %work.session, why, "the session with the standby is over");
         if let Some(lane) = &self.lane {
             lane.send(LaneMessage::End { session: work.session });

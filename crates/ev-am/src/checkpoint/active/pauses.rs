@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ev_core::checkpoint::Epoch;
 use ev_mirror::{Disk, Withheld};
 use ev_net::OutputHold;
 use ev_vm::Guest;
@@ -14,8 +13,8 @@ use crate::checkpoint::DiskHandles;
 
 /// Longest wait for the guest's requests before a pause. Then the pause begins, and waits for the rest.
 const SETTLE_TIME_MAX: Duration = Duration::from_millis(250);
-/// The same before the first pause of a session, when both hosts flush all that the guest has left in their caches.
-const FIRST_SETTLE_TIME_MAX: Duration = Duration::from_secs(30);
+/// Longest wait for the flushes before the first pause of a session.
+const EMPTYING_TIME_MAX: Duration = Duration::from_secs(30);
 /// About the time that QEMU needs to stop the guest's processors. A guest that got withheld answers earlier could send new
 /// requests, for which the pause would wait.
 const STOP_TIME: Duration = Duration::from_micros(300);
@@ -41,19 +40,15 @@ fn in_service(disks: &DiskHandles) -> impl Iterator<Item = Arc<Disk>> {
 
 impl AroundPause for DiskPauses {
     fn before(&mut self) {
+        // No flush may be answered early before frames are held. So the first pause must find nothing to flush.
         let is_first = !self.hold.is_held();
-        let are_busy = is_first && in_service(&self.disks).any(|disk| !disk.is_at_rest());
-        let deadline = Instant::now() + if is_first { FIRST_SETTLE_TIME_MAX } else { SETTLE_TIME_MAX };
+        let deadline = Instant::now() + SETTLE_TIME_MAX;
         let settling: Vec<_> = in_service(&self.disks).filter_map(|disk| disk.settle(is_first).ok()).collect();
         self.withheld = Withheld::Nothing;
         for disk in settling {
             if disk.wait(deadline) == Withheld::Answers {
                 self.withheld = Withheld::Answers;
             }
-        }
-        if are_busy {
-            // Flushes may be answered early only while frames are held. The standby has done them when it confirms this epoch.
-            self.hold.hold_from(Epoch::FIRST.next());
         }
     }
 
@@ -74,10 +69,38 @@ impl AroundPause for DiskPauses {
     }
 }
 
+/// Writes out what the guest has left in the caches of both hosts, which can take seconds. Returns the time that it took.
+///
+/// A guest can write as fast as the drives, so its writes wait during a second flush.
+pub async fn empty_caches(disks: &DiskHandles) -> Duration {
+    let start = Instant::now();
+    let syncs = in_service(disks).map(|disk| tokio::task::spawn_blocking(move || disk.sync(EMPTYING_TIME_MAX)));
+    for sync in syncs.collect::<Vec<_>>() {
+        // The guest's own flushes and the first pause report a disk that fails.
+        let _ = sync.await;
+    }
+    for disk in in_service(disks) {
+        let _ = disk.flush_before_writes();
+    }
+    let _ = tokio::time::timeout(EMPTYING_TIME_MAX, are_durable(disks)).await;
+    start.elapsed()
+}
+
 /// Waits until the flushes that were answered early are done on this host, and returns whether the guest's frames may leave.
 ///
 /// If a flush has failed, the guest believes in data that may be lost. Then this ends the guest, as a power failure would.
 pub async fn made_durable(disks: &DiskHandles, guest: &Guest) -> bool {
+    let are_durable = are_durable(disks).await;
+    if !are_durable {
+        tracing::error!("a flush failed after the guest was told that it is done; ending the guest");
+        if let Err(error) = guest.kill() {
+            tracing::error!(pid = guest.pid(), %error, "cannot end QEMU; end it by hand");
+        }
+    }
+    are_durable
+}
+
+async fn are_durable(disks: &DiskHandles) -> bool {
     let ask = |disk: Arc<Disk>| {
         let (done, answer) = oneshot::channel();
         // A disk that has ended drops the callback.
@@ -88,10 +111,6 @@ pub async fn made_durable(disks: &DiskHandles, guest: &Guest) -> bool {
     };
     for answer in in_service(disks).map(ask).collect::<Vec<_>>() {
         if answer.await == Ok(false) {
-            tracing::error!("a flush failed after the guest was told that it is done; ending the guest");
-            if let Err(error) = guest.kill() {
-                tracing::error!(pid = guest.pid(), %error, "cannot end QEMU; end it by hand");
-            }
             return false;
         }
     }

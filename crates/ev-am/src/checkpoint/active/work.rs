@@ -77,12 +77,15 @@ pub struct Started {
     pub version: String,
     /// Names of the guest's devices.
     pub devices: BTreeSet<String>,
+    pub accelerator: &'static str,
 }
 
 /// What came of it.
 pub enum Done {
     Started(Result<Started, String>),
     Passed(Result<(Capture, EpochBuffer, PassReport), String>),
+    /// The caches of the disks were written out, in this time.
+    Flushed(Duration),
     /// For how long it stood still.
     Braked(Capture, Result<Duration, String>),
     /// The capture comes back if it is of further use.
@@ -174,9 +177,7 @@ impl Work {
             }
             let marked = mark(&disks, session, epoch);
             if marked.is_ok() {
-                if !hold.is_held() {
-                    hold.hold_from(epoch.next());
-                }
+                hold.hold_from(epoch.next());
             } else {
                 // Those that write ahead already are brought in step anew.
                 disks.iter().try_for_each(|(_, disk)| disk.end_ahead()).map_err(io::Error::other)?;
@@ -199,11 +200,12 @@ pub async fn start(guest: Guest, pauses: DiskPauses) -> Done {
         let version = async { guest.qmp().await?.version().await };
         let version = version.await.map_err(|error| error.to_string())?.to_string();
         let devices = guest.devices().await.map_err(|error| error.to_string())?;
+        let accelerator = guest.accelerator().await.map_err(|error| error.to_string())?;
         let processors = Processors::of(&guest).await.map_err(|error| error.to_string())?;
         let prepared = tokio::task::spawn_blocking(move || prepare(&guest)).await.map_err(|error| error.to_string())?;
         let (mut capture, buffers) = prepared.map_err(|error| error.to_string())?;
         capture.around_pauses(Box::new(pauses)).await.map_err(|error| error.to_string())?;
-        Ok(Started { capture, processors, buffers, version, devices })
+        Ok(Started { capture, processors, buffers, version, devices, accelerator })
     };
     Done::Started(begun.await)
 }

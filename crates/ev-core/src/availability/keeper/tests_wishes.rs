@@ -44,6 +44,7 @@ fn vm(generation: u64, good: &[HostId]) -> Vm {
         next_devices: None,
         reverting: None,
         next_size: None,
+        next_cpu_model: None,
         removed_disks: Vec::new(),
         moving: None,
         moved_from: None,

@@ -9,6 +9,7 @@ use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{Alert, AlertKind, Command, Left, Member, MemoryLack, PoolState, Purpose, Stage, token_id};
+use crate::processor;
 use crate::report::{EndCause, GuestState, Level3State};
 use crate::time::Instant;
 use crate::vm::{Desired, Level, Vm};
@@ -111,6 +112,15 @@ fn alerts_of_certificate(state: &PoolState, wanted: &mut Wanted) {
     }
 }
 
+fn alerts_of_processors(state: &PoolState, wanted: &mut Wanted) {
+    for host in state.hosts() {
+        let (features, vms) = processor::lost_features(state, host);
+        if !vms.is_empty() {
+            wanted.add(&host.name, AlertKind::ProcessorFeatureLost { host: host.id, features, vms });
+        }
+    }
+}
+
 impl Master {
     pub(super) fn settle_alerts(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         let mut wanted = Wanted { unix_ms, alerts: BTreeMap::new() };
@@ -118,7 +128,8 @@ impl Master {
         alerts_of_tokens(state, &mut wanted);
         alerts_of_certificate(state, &mut wanted);
         self.alerts_of_receivers(state, &mut wanted);
-        self.alerts_of_audit_trails(state, &mut wanted);
+        self.alerts_of_host_troubles(state, &mut wanted);
+        alerts_of_processors(state, &mut wanted);
         self.alerts_of_vms(now, state, &mut wanted);
         self.alerts_of_put_aside(state, &mut wanted);
         self.alerts_of_missing_storages(state, &mut wanted);
@@ -154,14 +165,16 @@ impl Master {
         }
     }
 
-    fn alerts_of_audit_trails(&self, state: &PoolState, wanted: &mut Wanted) {
-        for host in state.hosts() {
-            let alert = |why| AlertKind::AuditTrailFails { host: host.id, why };
-            match self.audit_trouble.get(&host.id) {
-                None => wanted.keep(state.alerts.get_key_value(&alert(String::new()).key())),
+    fn alerts_of_host_troubles(&self, state: &PoolState, wanted: &mut Wanted) {
+        let mut raise =
+            |host: &Member, reported: Option<&Option<String>>, alert: fn(HostId, String) -> AlertKind| match reported {
+                None => wanted.keep(state.alerts.get_key_value(&alert(host.id, String::new()).key())),
                 Some(None) => {}
-                Some(Some(why)) => wanted.add(&host.name, alert(why.clone())),
-            }
+                Some(Some(why)) => wanted.add(&host.name, alert(host.id, why.clone())),
+            };
+        for host in state.hosts() {
+            raise(host, self.audit_trouble.get(&host.id), |host, why| AlertKind::AuditTrailFails { host, why });
+            raise(host, self.kvm_trouble.get(&host.id), |host, why| AlertKind::KvmTrialFails { host, why });
         }
     }
 

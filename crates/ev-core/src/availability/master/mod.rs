@@ -125,6 +125,8 @@ pub struct Master {
     storage_away: BTreeMap<HostId, Option<String>>,
     /// Why each host can't write its audit trail, with the same gaps.
     audit_trouble: BTreeMap<HostId, Option<String>>,
+    /// The same for the trial of KVM.
+    kvm_trouble: BTreeMap<HostId, Option<String>>,
     /// How full each host's storage is, with the same gaps.
     storage: BTreeMap<HostId, Storage>,
     /// The space that snapshots have for themselves on each host, with the same gaps.
@@ -169,6 +171,7 @@ impl Master {
             put_aside: BTreeMap::new(),
             storage_away: BTreeMap::new(),
             audit_trouble: BTreeMap::new(),
+            kvm_trouble: BTreeMap::new(),
             storage: BTreeMap::new(),
             snapshot_bytes: BTreeMap::new(),
             folders: BTreeMap::new(),
@@ -221,6 +224,11 @@ impl Master {
     /// Why a host can't write its audit trail, if so.
     pub fn host_audit_trouble(&mut self, host: HostId, why: Option<String>) {
         self.audit_trouble.insert(host, why);
+    }
+
+    /// A host that has had KVM reports why its trial guest does not finish, or that it does.
+    pub fn host_kvm_trouble(&mut self, host: HostId, why: Option<String>) {
+        self.kvm_trouble.insert(host, why);
     }
 
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member
@@ -321,6 +329,7 @@ impl Master {
         self.put_aside.retain(|host, _| state.members.contains_key(host));
         self.storage_away.retain(|host, _| state.members.contains_key(host));
         self.audit_trouble.retain(|host, _| state.members.contains_key(host));
+        self.kvm_trouble.retain(|host, _| state.members.contains_key(host));
         self.storage.retain(|host, _| state.members.contains_key(host));
         self.snapshot_bytes.retain(|host, _| state.members.contains_key(host));
         self.uplinks.retain(|host, _| state.members.contains_key(host));

@@ -13,6 +13,7 @@ use ev_api::vm::{
 use ev_core::authority::Power;
 use ev_core::ids::{DiskId, HostId};
 use ev_core::pool::{Alert, AlertKind, Compared, DEFAULT_STORAGE, PoolState, Refusal};
+use ev_core::processor;
 use ev_core::replica_place::ReplicaPlace;
 use ev_core::report::{AmReport, Comparison, CopyProgress, Difference, DiskReport, GuestState, ReplicaState};
 use ev_core::vm::{
@@ -63,6 +64,8 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
         .to_owned(),
         machine: vm.config.machine.clone(),
         cpu_model: vm.config.cpu_model.clone(),
+        next_cpu_model: vm.next_cpu_model.clone(),
+        better_cpu_model: processor::better(state, vm),
         boot: boot(&vm.config.boot),
         next_boot: vm.next_boot.as_ref().map(boot),
         windows: vm.config.system == GuestSystem::Windows,

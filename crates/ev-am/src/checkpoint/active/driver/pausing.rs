@@ -12,10 +12,29 @@ use ev_vm::checkpoint::{Capture, EpochBuffer};
 use ev_wire::lease::boot_time;
 
 use super::Driver;
-use crate::checkpoint::active::pauses::made_durable;
+use crate::checkpoint::active::pauses::{empty_caches, made_durable};
 use crate::checkpoint::active::work::{self, Captured, Done, Inner, Pending};
 
+/// A guest can change much memory in this time.
+const LONG_FLUSH: Duration = Duration::from_millis(100);
+
 impl Driver {
+    /// The engine begins the first checkpoint only afterwards. Until then, a disk that fails costs the session and not the guest.
+    pub(super) fn flush_before_first_pause(&self, session: Session) {
+        let (inner, disks) = (self.inner.clone(), self.spec.disks.clone());
+        tokio::spawn(async move {
+            let _ = inner.send(Inner::Done(session, Done::Flushed(empty_caches(&disks).await))).await;
+        });
+    }
+
+    fn flushed(&mut self, session: Session, time: Duration) {
+        if let Some(work) = self.work.as_mut().filter(|_| time >= LONG_FLUSH) {
+            // So that pages are copied before the pause.
+            work.last_pages = usize::MAX;
+        }
+        self.tell(Event::Filled { session });
+    }
+
     /// Begins the pending pass or checkpoint, if the capture and a buffer are free.
     pub(super) fn work_on(&mut self) {
         let Some(work) = &mut self.work else { return };
@@ -91,12 +110,13 @@ impl Driver {
         match done {
             Done::Started(started) if current => self.started(started),
             Done::Passed(passed) if current => self.passed(passed),
+            Done::Flushed(time) if current => self.flushed(session, time),
             Done::Captured(epoch, Ok(captured)) => self.send(session, epoch, captured),
             Done::Durable { epoch, pause } => self.durable(epoch, pause),
             Done::Braked(capture, braked) => self.braked(session, capture, braked),
             // Also of a session that is over: the engine waits for the end of the pause.
             Done::Captured(_, Err(why)) => self.failed(&why),
-            Done::Started(_) | Done::Passed(_) => {}
+            Done::Started(_) | Done::Passed(_) | Done::Flushed(_) => {}
         }
     }
 

@@ -1,0 +1,289 @@
+//! Chooses and checks the processor model of a VM, by what its hosts can show to a guest (ADR 59).
+//!
+//! A model is written as for QEMU: a name, and features that are added or removed, such as `EPYC-Rome-v2,+pcid,-xsaves`.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::pool::{Member, PoolState};
+use crate::vm::Vm;
+
+/// What a person writes to get [`best`].
+pub const BEST: &str = "best";
+/// Most missing features that a host reports for one model.
+pub const MISSING_MAX: usize = 12;
+/// Longest model that a person can give, in bytes.
+const MODEL_BYTES_MAX: usize = 1_000;
+
+/// QEMU's families of models, the best first. All of these have x86-64-v3 and AES.
+const INTEL: [&str; 9] = [
+    "GraniteRapids",
+    "SapphireRapids",
+    "SierraForest",
+    "Icelake-Server",
+    "Cascadelake-Server",
+    "Skylake-Server",
+    "Skylake-Client",
+    "Broadwell",
+    "Haswell",
+];
+const AMD: [&str; 5] = ["EPYC-Turin", "EPYC-Genoa", "EPYC-Milan", "EPYC-Rome", "EPYC"];
+/// Families that processors of both makers can show. They get [`INSTRUCTIONS`] as far as the hosts have them.
+const OLDER: [&str; 3] = ["Westmere", "Nehalem", "qemu64"];
+/// Without `xsaveopt`, QEMU hides the CPUID leaf that describes `xsave`, and guests do not use AVX.
+const INSTRUCTIONS: [&str; 12] =
+    ["aes", "pclmulqdq", "xsave", "xsaveopt", "avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "movbe", "abm"];
+/// PCID and the controls against Spectre and its relatives. QEMU's models lack most of them, because they depend on microcode.
+const INTEL_CONTROLS: [&str; 8] =
+    ["pcid", "spec-ctrl", "stibp", "ssbd", "md-clear", "arch-capabilities", "ibrs-all", "rdctl-no"];
+const AMD_CONTROLS: [&str; 6] = ["pcid", "ibpb", "ibrs", "amd-stibp", "amd-ssbd", "virt-ssbd"];
+const COMMON_CONTROLS: [&str; 3] = ["pcid", "spec-ctrl", "ssbd"];
+/// Features that no guest needs, and that hosts often lack: TSX is switched off by microcode, and the hypervisor below a virtual
+/// host hides others. A model that lacks only these is chosen without them.
+const DISPENSABLE: [&str; 11] =
+    ["hle", "rtm", "taa-no", "vme", "fxsr-opt", "misalignsse", "osvw", "perfctr-core", "topoext", "xsavec", "xsaves"];
+/// A guest of the guest writes memory that Level 3 does not see.
+const NESTED: [&str; 2] = ["vmx", "svm"];
+
+/// What a host's QEMU can show to guests with the host's accelerator. Features have QEMU's names.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Offer {
+    /// Each model that QEMU knows, with the first [`MISSING_MAX`] of its features that this host lacks.
+    pub models: BTreeMap<String, Vec<String>>,
+    pub features: BTreeSet<String>,
+    /// The rate of the time stamp counter. `None`: guests are emulated.
+    #[serde(default)]
+    pub tsc_mhz: Option<u64>,
+}
+
+/// Why a VM can't have a model.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ModelError {
+    #[error(
+        "{0:?} is no processor model: give a name such as EPYC-Rome-v2, with features after it such as ,+aes or ,-avx"
+    )]
+    Malformed(String),
+    #[error("QEMU on {host} has no processor model {name}{}", can_be_chosen(similar))]
+    Unknown { host: String, name: String, similar: Vec<String> },
+    #[error("the processor of {host} lacks {missing}, which {name} needs{}", can_be_chosen(similar))]
+    Lacks { host: String, name: String, missing: String, similar: Vec<String> },
+    #[error("{feature} can't be removed: neither {name} nor the processor of {host} has a feature of this name")]
+    NoSuchFeature { host: String, name: String, feature: String },
+    #[error(
+        "the model {0} is different on each host, so the VM could not continue on another one: choose a named model"
+    )]
+    OfHost(String),
+    #[error("a VM can't have {0}: Level 3 and moves would miss the memory that its own guests write")]
+    Nested(String),
+    #[error("{0} has not reported its processor models: upgrade Evenkeel there, or see ev check on that host")]
+    Unreported(String),
+}
+
+fn can_be_chosen(models: &[String]) -> String {
+    if models.is_empty() { String::new() } else { format!(". These similar models work: {}", models.join(" or ")) }
+}
+
+/// A model in its parts.
+struct Parts<'a> {
+    name: &'a str,
+    added: BTreeSet<&'a str>,
+    removed: BTreeSet<&'a str>,
+}
+
+impl<'a> Parts<'a> {
+    fn of(model: &'a str) -> Self {
+        let with = |sign: char| model.split(',').filter_map(|part| part.strip_prefix(sign)).collect();
+        Self { name: model.split(',').next().unwrap_or_default(), added: with('+'), removed: with('-') }
+    }
+}
+
+/// The family and the version of a model's name. A name without a version means the first one.
+fn version_of(name: &str) -> (&str, Option<u32>) {
+    let versioned = name.rsplit_once("-v").and_then(|(family, number)| Some((family, Some(number.parse().ok()?))));
+    versioned.unwrap_or((name, None))
+}
+
+/// Whether a host must have every feature of this model. The two that pools gave their VMs before feature level 9 were not chosen
+/// by what QEMU reports, and work without some.
+#[must_use]
+pub fn is_exact(model: &str) -> bool {
+    !["Nehalem", "qemu64"].contains(&model)
+}
+
+impl Offer {
+    /// The features of a model that this host lacks. `None`: its QEMU does not know the model.
+    #[must_use]
+    pub fn lacks(&self, model: &str) -> Option<Vec<String>> {
+        let Parts { name, added, removed } = Parts::of(model);
+        let of_name = self.models.get(name)?.iter().map(String::as_str);
+        let of_name = of_name.filter(|feature| is_exact(model) || !DISPENSABLE.contains(feature));
+        let of_added = added.into_iter().filter(|feature| !self.features.contains(*feature));
+        let missing: BTreeSet<&str> = of_name.chain(of_added).filter(|feature| !removed.contains(feature)).collect();
+        Some(missing.into_iter().map(str::to_owned).collect())
+    }
+}
+
+/// The hosts that must be able to run a VM: its two hosts, or all hosts as long as any of them can become its second one.
+#[must_use]
+pub fn hosts_for<'a>(state: &'a PoolState, vm: Option<&Vm>) -> Vec<&'a Member> {
+    let own: Vec<&Member> = state.hosts().filter(|host| vm.is_some_and(|vm| vm.hosts.contains(&host.id))).collect();
+    if own.len() >= 2 { own } else { state.hosts().collect() }
+}
+
+/// The versioned models that all of these hosts can show, each with the dispensable features that must be removed for that.
+fn runnable<'a>(offers: &[(&str, &'a Offer)]) -> Vec<(&'a str, String)> {
+    let names = offers.first().into_iter().flat_map(|(_, offer)| offer.models.keys());
+    let without_dispensable = |name: &'a String| {
+        let missing = offers.iter().map(|(_, offer)| offer.models.get(name)).collect::<Option<Vec<_>>>()?;
+        let missing: BTreeSet<&str> = missing.into_iter().flatten().map(String::as_str).collect();
+        let removed = missing.iter().map(|feature| DISPENSABLE.contains(feature).then(|| format!(",-{feature}")));
+        Some((name.as_str(), removed.collect::<Option<String>>()?))
+    };
+    names.filter(|name| version_of(name).1.is_some()).filter_map(without_dispensable).collect()
+}
+
+/// The best versioned model that all of these hosts can show.
+///
+/// # Errors
+/// A host has not reported what it can show.
+pub fn best(hosts: &[&Member]) -> Result<String, ModelError> {
+    let offers = offers(hosts)?;
+    let are_all = |vendor| hosts.iter().all(|host| host.cpu.accelerator == "kvm" && host.cpu.vendor == vendor);
+    let (families, controls): (&[&str], &[&str]) = if are_all("GenuineIntel") {
+        (&INTEL, &INTEL_CONTROLS)
+    } else if are_all("AuthenticAMD") {
+        (&AMD, &AMD_CONTROLS)
+    } else {
+        (&[], &COMMON_CONTROLS)
+    };
+    let runnable = runnable(&offers);
+    let newest = |family: &&str| {
+        let versions = runnable.iter().filter(|(name, _)| version_of(name).0 == *family);
+        versions.max_by_key(|(name, _)| version_of(name).1).map(|(name, removed)| format!("{name}{removed}"))
+    };
+    let (name, instructions): (String, &[&str]) = match families.iter().find_map(newest) {
+        Some(name) => (name, &[]),
+        None => (OLDER.iter().find_map(newest).unwrap_or_else(|| "qemu64-v1".to_owned()), &INSTRUCTIONS),
+    };
+    let all_have = |feature: &&&str| offers.iter().all(|(_, offer)| offer.features.contains(**feature));
+    let added = instructions.iter().chain(controls).filter(all_have).map(|feature| format!(",+{feature}"));
+    Ok(std::iter::once(name).chain(added).collect())
+}
+
+fn offers<'a>(hosts: &[&'a Member]) -> Result<Vec<(&'a str, &'a Offer)>, ModelError> {
+    let of = |host: &&'a Member| match &host.cpu.offer {
+        Some(offer) => Ok((host.name.as_str(), offer)),
+        None => Err(ModelError::Unreported(host.name.clone())),
+    };
+    hosts.iter().map(of).collect()
+}
+
+/// The model that a person has asked for, as QEMU spells it. Capitals and spaces do not matter.
+///
+/// # Errors
+/// It is no model, or one of these hosts can't show it.
+pub fn chosen(text: &str, hosts: &[&Member]) -> Result<String, ModelError> {
+    let offers = offers(hosts)?;
+    let malformed = || ModelError::Malformed(text.chars().take(100).collect());
+    let mut parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
+    let asked = parts.next().filter(|name| text.len() <= MODEL_BYTES_MAX && is_word(name)).ok_or_else(malformed)?;
+    if ["host", "max", "base"].iter().any(|name| asked.eq_ignore_ascii_case(name)) {
+        return Err(ModelError::OfHost(asked.to_owned()));
+    }
+    let known = offers.iter().flat_map(|(_, offer)| offer.models.keys()).find(|name| name.eq_ignore_ascii_case(asked));
+    let mut model =
+        if asked.eq_ignore_ascii_case(BEST) { best(hosts)? } else { known.map_or(asked, String::as_str).to_owned() };
+    for part in parts {
+        let (sign, feature) = signed(part).ok_or_else(malformed)?;
+        if sign == '+' && NESTED.contains(&feature.as_str()) {
+            return Err(ModelError::Nested(feature));
+        }
+        // The last word about a feature holds.
+        let others = model.split(',').enumerate().filter(|(place, part)| *place == 0 || part[1..] != feature);
+        model = format!("{},{sign}{feature}", others.map(|(_, part)| part).collect::<Vec<_>>().join(","));
+    }
+    offers.iter().try_for_each(|(host, offer)| check(&model, host, offer, &offers))?;
+    Ok(model)
+}
+
+fn is_word(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
+}
+
+/// Reads `+aes`, `-aes`, `aes`, `aes=on` or `aes=off`, also with the spelling of `/proc/cpuinfo`.
+fn signed(part: &str) -> Option<(char, String)> {
+    let part = part.to_ascii_lowercase();
+    let (sign, name) = match (part.strip_prefix('-'), part.strip_suffix("=off")) {
+        (Some(name), _) | (None, Some(name)) => ('-', name),
+        (None, None) => ('+', part.strip_prefix('+').or(part.strip_suffix("=on")).unwrap_or(&part)),
+    };
+    is_word(name).then(|| (sign, name.replace("sse4_", "sse4.").replace('_', "-")))
+}
+
+fn check(model: &str, host: &str, offer: &Offer, offers: &[(&str, &Offer)]) -> Result<(), ModelError> {
+    let Parts { name, removed, .. } = Parts::of(model);
+    let start = name.chars().take(4).collect::<String>().to_ascii_lowercase();
+    let similar = runnable(offers).into_iter().filter(|(other, _)| other.to_ascii_lowercase().starts_with(&start));
+    let similar = similar.map(|(other, removed)| format!("{other}{removed}")).collect();
+    let (host, name) = (host.to_owned(), name.to_owned());
+    let Some(missing) = offer.lacks(model) else { return Err(ModelError::Unknown { host, name, similar }) };
+    if !missing.is_empty() {
+        return Err(ModelError::Lacks { host, name: model.to_owned(), missing: missing.join(", "), similar });
+    }
+    // QEMU would not start with a feature that it does not know.
+    let is_known = |feature: &str| {
+        let is_missed = offer.models.values().flatten().any(|missing| missing == feature);
+        is_missed || offer.features.contains(feature) || NESTED.contains(&feature)
+    };
+    match removed.into_iter().find(|feature| !is_known(feature)) {
+        Some(feature) => Err(ModelError::NoSuchFeature { host, name, feature: feature.to_owned() }),
+        None => Ok(()),
+    }
+}
+
+/// The best model for a VM, if it is better than the one that the VM gets at its next start.
+#[must_use]
+pub fn better(state: &PoolState, vm: &Vm) -> Option<String> {
+    let best = best(&hosts_for(state, Some(vm))).ok()?;
+    let (new, old) = (Parts::of(&best), Parts::of(vm.cpu_model_of_next_start()));
+    let rank = |name| {
+        let (family, version) = version_of(name);
+        let families = OLDER.iter().rev().chain(AMD.iter().rev()).chain(INTEL.iter().rev());
+        (families.into_iter().position(|known| *known == family), version.unwrap_or(1))
+    };
+    let has_more = rank(new.name) == rank(old.name) && !new.added.is_subset(&old.added);
+    (rank(new.name) > rank(old.name) || has_more).then(|| best.clone())
+}
+
+/// The features that a host lacks for the models of its VMs, and the names of those VMs. Both are empty if nothing is missing.
+#[must_use]
+pub fn lost_features(state: &PoolState, host: &Member) -> (Vec<String>, Vec<String>) {
+    let (mut features, mut vms) = (BTreeSet::new(), BTreeSet::new());
+    for (vm, offer) in state.vms_on(host.id).filter_map(|vm| Some((vm, host.cpu.offer.as_ref()?))) {
+        let missing = offer.lacks(&vm.config.cpu_model).unwrap_or_default();
+        vms.extend((!missing.is_empty()).then(|| vm.name.clone()));
+        features.extend(missing);
+    }
+    (features.into_iter().collect(), vms.into_iter().collect())
+}
+
+/// A warning for Level 3, if the time stamp counters of two hosts run at different rates.
+#[must_use]
+pub fn other_tsc_rate(home: &Member, partner: &Member) -> Option<String> {
+    let rate = |host: &Member| host.cpu.offer.as_ref()?.tsc_mhz;
+    let (ours, theirs) = (rate(home)?, rate(partner)?);
+    // Each boot measures the rate a little differently.
+    (ours.abs_diff(theirs) > 1).then(|| {
+        format!(
+            "the time stamp counter runs at {ours} MHz on {} and at {theirs} MHz on {}. Unless both processors can scale it, \
+             programs that read it directly measure wrong times after a takeover or a move. Use hosts with equal processors \
+             for such programs",
+            home.name, partner.name
+        )
+    })
+}
