@@ -7,6 +7,7 @@
   import { bootWords, deviceWords, labelsOf } from "../words/vm";
   import Care from "./Care.svelte";
   import Cd from "./Cd.svelte";
+  import CpuModel from "./CpuModel.svelte";
   import Devices from "./Devices.svelte";
   import DeviceTable from "./DeviceTable.svelte";
   import Fold from "./Fold.svelte";
@@ -22,6 +23,14 @@
   <table>
     <tbody>
       <tr><th scope="row">Processors</th><td>{vm.vcpus} {#if vm.next_size}<small>at its next start {vm.next_size.vcpus}</small>{/if}</td></tr>
+      <tr>
+        <th scope="row">Processor model</th>
+        <td>
+          {vm.cpu_model}
+          {#if vm.next_cpu_model}<small>at its next start {vm.next_cpu_model}</small>{/if}
+          {#if vm.better_cpu_model}<p>A better model is available: {vm.better_cpu_model}. To get it, enter <code>best</code> under “Change the processor model”, and restart the VM.</p>{/if}
+        </td>
+      </tr>
       <tr><th scope="row">Memory</th><td>{memory(vm.memory_mib)} {#if vm.next_size}<small>at its next start {memory(vm.next_size.memory_mib)}</small>{/if}</td></tr>
       <tr><th scope="row">Boots from</th><td>{bootWords(vm.boot)} {#if vm.next_boot}<small>at its next start from {bootWords(vm.next_boot)}</small>{/if}</td></tr>
       <!-- A pool master of an earlier version does not send the devices. -->
@@ -30,7 +39,7 @@
       {/if}
       <tr><th scope="row">Start order</th><td>{vm.start_order} <small>lower numbers start earlier</small></td></tr>
       {#if labelsOf(vm).length}<tr><th scope="row">Labels</th><td>{labelsOf(vm).join(", ")}</td></tr>{/if}
-      <tr><th scope="row">Machine</th><td>{vm.machine}, {vm.firmware === "uefi" ? "UEFI" : vm.firmware} <small>{vm.cpu_model}{vm.accelerator ? `, ${vm.accelerator}` : ""}</small></td></tr>
+      <tr><th scope="row">Machine</th><td>{vm.machine}, {vm.firmware === "uefi" ? "UEFI" : vm.firmware} <small>{vm.accelerator ?? ""}</small></td></tr>
       <tr><th scope="row">UUID</th><td><code>{vm.uuid}</code></td></tr>
     </tbody>
   </table>
@@ -40,6 +49,7 @@
   {#key vm.uuid}
     <Fold title="Add a disk or a network adapter"><NewDevices {vm} /></Fold>
     <Fold title="Change name, labels, processors, memory or start order"><Size {vm} /></Fold>
+    <Fold title="Change the processor model"><CpuModel {vm} /></Fold>
     <!-- The console's search can open this part of the page. -->
     <Fold title="Change the CD" open={router.chosen("do") === "cd"}><Cd {vm} /></Fold>
     {#if vm.devices}<Fold title="Change the kind of network adapters, or the CD with drivers"><Devices {vm} /></Fold>{/if}
@@ -52,6 +62,9 @@
     width: 210px;
     white-space: normal;
     overflow-wrap: anywhere;
+  }
+  p {
+    margin: 4px 0 0;
   }
   td {
     overflow-wrap: anywhere;
