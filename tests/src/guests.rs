@@ -72,6 +72,9 @@ fn plain(path: &Path) -> &str {
 pub struct TinyImage {
     kernel: PathBuf,
     initrd: PathBuf,
+    /// The guest's parameters that say what it does all the time.
+    work: &'static str,
+    memory_mib: u32,
 }
 
 impl TinyImage {
@@ -96,7 +99,30 @@ impl TinyImage {
 
     fn of(name: &str) -> Self {
         let folder = guests().join(name);
-        Self { kernel: made(folder.join("vmlinuz")), initrd: made(folder.join("initrd")) }
+        Self {
+            kernel: made(folder.join("vmlinuz")),
+            initrd: made(folder.join("initrd")),
+            work: "ev.memory=32/50",
+            memory_mib: MEMORY_MIB,
+        }
+    }
+
+    /// The same guest, which verifies only 4 MiB. The emulated machine of `--kvm` is too slow for more.
+    #[must_use]
+    pub fn checking_little(self) -> Self {
+        Self { work: "ev.memory=4/50", ..self }
+    }
+
+    /// The same with half of the memory, which is too little for UEFI.
+    #[must_use]
+    pub fn light(self) -> Self {
+        Self { memory_mib: BUSY_MEMORY_MIB, ..self.checking_little() }
+    }
+
+    /// The same guest, which writes [`crate::BESIDE_LOAD`] on its disk all the time instead of verifying memory.
+    #[must_use]
+    pub fn writing(self) -> Self {
+        Self { work: "ev.writer=192/64", ..self }
     }
 
     /// The arguments of `ev vm-create` for a guest of that name with one disk and that address on the VM network.
@@ -112,7 +138,7 @@ impl TinyImage {
 
     /// The same with this number of processors, which share the memory.
     pub fn create_verifying_arguments_with(&self, name: &str, disk: &str, address: &str, vcpus: u16) -> Vec<String> {
-        let mut words = self.arguments_with(name, disk, &format!("ev.address={address}/24 ev.memory=32/50"));
+        let mut words = self.arguments_with(name, disk, &format!("ev.address={address}/24 {}", self.work));
         words.extend(["--vcpus".to_owned(), vcpus.to_string()]);
         words
     }
@@ -139,7 +165,7 @@ impl TinyImage {
     }
 
     fn arguments_with(&self, name: &str, disk: &str, parameters: &str) -> Vec<String> {
-        self.arguments_of(name, MEMORY_MIB, disk, parameters)
+        self.arguments_of(name, self.memory_mib, disk, parameters)
     }
 
     fn arguments_of(&self, name: &str, memory_mib: u32, disk: &str, parameters: &str) -> Vec<String> {

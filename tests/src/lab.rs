@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use ev_failpoint::{Failpoint, Step};
 use ev_lab::{Lab, LabName, LabOptions, Network, Node, NodeKind};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::changed_qemu::ChangedQemu;
 use crate::forensics;
 use crate::guests::programs;
 use crate::owners::Owners;
@@ -52,6 +54,14 @@ impl TestLab {
         let root = ev_testkit::qemu_10();
         let (program, data) = (root.join("usr/bin/qemu-system-x86_64"), root.join("usr/share/qemu"));
         Self::with(hosts, quorum_servers, Some(programs()), Some(program), Some(data))
+    }
+
+    /// Two hosts and a quorum server. A test can change how each host starts QEMU.
+    ///
+    /// # Panics
+    /// If the lab does not come up.
+    pub fn up_with(qemu: &ChangedQemu) -> Self {
+        Self::with(2, 1, Some(programs()), Some(qemu.program()), None)
     }
 
     /// Hosts without daemons.
@@ -160,13 +170,42 @@ impl TestLab {
     /// If the host does not run exactly one QEMU for this VM.
     #[track_caller]
     pub fn kill_guest(&self, host: &str, vm: &str) {
+        let pid = i32::try_from(self.qemu_of(host, vm)).ok().and_then(Pid::from_raw).expect("a process has a number");
+        kill_process(pid, Signal::KILL).expect("QEMU is running");
+    }
+
+    /// The process of the QEMU that runs a VM on a host, or waits for it.
+    ///
+    /// # Panics
+    /// If the host does not run exactly one QEMU for this VM.
+    #[track_caller]
+    pub fn qemu_of(&self, host: &str, vm: &str) -> u32 {
         let name = format!("guest={vm},");
         let processes = self.processes(host).expect("the host is switched on");
         let of_vm = processes.iter().filter(|process| process.arguments.iter().any(|word| word.starts_with(&name)));
         let pids: Vec<u32> = of_vm.map(|process| process.pid).collect();
         let [pid] = pids[..] else { panic!("one QEMU of {vm} must run on {host}, and these processes do: {pids:?}") };
-        let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process has a number");
-        kill_process(pid, Signal::KILL).expect("QEMU is running");
+        pid
+    }
+
+    /// Lets the daemons of one host see a file that only root can read, with this text, in the place of `path`. `None`: they see
+    /// the real file again.
+    ///
+    /// # Panics
+    /// If the host is off, or has no such file.
+    pub fn cover_file(&self, host: &str, path: &str, text: Option<&str>) {
+        let processes = self.processes(host).expect("the host is switched on");
+        let daemon = processes.iter().find(|process| process.program == "evd").expect("evd is running");
+        // Each host's daemons have a mount namespace of their own.
+        let mut nsenter = Command::new("nsenter");
+        nsenter.args(["--mount", "--target", &daemon.pid.to_string()]);
+        let cover = tempfile::Builder::new().tempfile_in(&self.dir).expect("the lab's folder can be written");
+        std::fs::write(&cover, text.unwrap_or_default()).expect("the lab's folder can be written");
+        match text {
+            Some(_) => nsenter.args(["mount", "--bind"]).arg(cover.path()).arg(path),
+            None => nsenter.args(["umount", path]),
+        };
+        assert!(nsenter.status().expect("nsenter is installed").success(), "{nsenter:?}");
     }
 
     /// The logs of all Availability Managers, by path.

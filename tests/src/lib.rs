@@ -3,6 +3,7 @@
 //! Nothing here sleeps as a way of synchronising: it waits for a state that can be looked at, with a deadline.
 
 mod api;
+mod changed_qemu;
 mod client;
 mod console;
 mod forensics;
@@ -10,6 +11,7 @@ mod guests;
 mod lab;
 mod load;
 mod machine;
+mod memories;
 mod owners;
 mod pool;
 mod postgres;
@@ -24,12 +26,14 @@ mod wait;
 mod watchers;
 
 pub use api::Api;
+pub use changed_qemu::ChangedQemu;
 pub use client::{ClientError, in_client};
 pub use console::use_console;
 pub use guests::{BootSector, DebianGuest, Installer, TinyImage, net_snmp, programs};
 pub use lab::{TestLab, logged};
 pub use load::{Load, LoadReport, Service};
 pub use machine::Machine;
+pub use memories::Memories;
 pub use pool::{EvFailure, Pool};
 pub use postgres::Postgres;
 pub use processor::processor_s;

@@ -53,6 +53,8 @@ pub struct SystemView {
 #[derive(Debug, Clone, Deserialize)]
 pub struct Level3View {
     pub state: serde_json::Value,
+    pub confirmed: u64,
+    pub pause_median_us: u64,
     pub pause_p99_us: u64,
     pub stood_still_permille: u64,
     pub epoch_us: u64,
@@ -190,8 +192,13 @@ impl<'a> System<'a> {
         Self::start(lab, &TinyImage::find_for_pc(), VERIFYING_PROCESSORS, &["--windows"])
     }
 
-    fn start(lab: &'a TestLab, image: &TinyImage, vcpus: u16, hardware: &[&str]) -> Self {
-        let pool = Pool::create(lab);
+    /// This guest at Level 3 in a new pool, with these further options of `ev vm-create`.
+    pub fn start(lab: &'a TestLab, image: &TinyImage, vcpus: u16, hardware: &[&str]) -> Self {
+        Self::start_in(lab, Pool::create(lab), image, vcpus, hardware)
+    }
+
+    /// The same in a pool that exists.
+    pub fn start_in(lab: &'a TestLab, pool: Pool<'a>, image: &TinyImage, vcpus: u16, hardware: &[&str]) -> Self {
         let mut arguments = image.create_verifying_arguments_with("tiny", "256M", TinyImage::ADDRESS, vcpus);
         arguments.extend(["--host", "h1"].iter().chain(hardware).map(|word| (*word).to_owned()));
         pool.ok("h1", &arguments);

@@ -11,6 +11,7 @@ mod plan;
 mod power;
 mod process;
 mod record;
+mod slow;
 mod storage;
 mod tool;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::error::LabError;
 use crate::plan::{DiskKind, Node, Plan};
+use crate::slow;
 use crate::tool::{run, text, wait_until};
 
 /// Size of a system disk. XFS makes no smaller one than 300 MiB.
@@ -71,7 +72,9 @@ pub fn mount_all(plan: &Plan, node: &Node) -> Result<(), LabError> {
 fn mount(image: &Path, point: &Path) -> Result<(), LabError> {
     let device = run("losetup", &["--find", "--show", &text(image)])?;
     let device = device.trim();
-    let mounted = run("mount", &["-t", "xfs", "-o", "nouuid,discard", device, &text(point)]);
+    let mounted = slow::with_delay(image, device, |device| {
+        run("mount", &["-t", "xfs", "-o", "nouuid,discard", device, &text(point)])
+    });
     // It goes when the last user does, the mount among them.
     let detached = run("losetup", &["--detach", device]);
     mounted.and(detached).map(|_| ())

@@ -98,6 +98,19 @@ impl Disk {
         self.file.sync_data()
     }
 
+    /// Writes `count` chunks in small pieces and flushes each chunk, again and again. Returns only after an error.
+    pub fn write_without_end(&self, first: u64, count: u64) -> io::Result<()> {
+        const PIECE_BYTES: usize = 64 << 10;
+        let piece = Aligned::of(&random_bytes(first, PIECE_BYTES));
+        for chunk in (first..first + count).cycle() {
+            for start in (offset(chunk, CHUNK_BYTES)?..offset(chunk + 1, CHUNK_BYTES)?).step_by(PIECE_BYTES) {
+                self.file.write_all_at(piece.bytes(), start)?;
+            }
+            self.file.sync_data()?;
+        }
+        Ok(())
+    }
+
     /// Where the first chunk is that does not hold the seed's bytes.
     pub fn check(&self, first: u64, count: u64, seed: u64) -> io::Result<Option<u64>> {
         let mut found = Aligned::new(CHUNK_BYTES);

@@ -8,6 +8,7 @@
 //! | `echo NUMBER SUM TEXT` | `echo NUMBER COUNT SUM TEXT`: COUNT is how many echoes this connection has had; SUM is [`record::checksum`] of NUMBER and TEXT, and was seen to be right |
 //! | `memory` | `memory THREADS LOWEST-ROUND PAGES BAD-PAGES` of the verification by `ev.memory` |
 //! | `clock` | `clock MICROSECONDS` since 1970 |
+//! | `levels` | `levels NAME…`: the levels of x86-64 that glibc's `ld.so --help` calls supported |
 //! | `size` | `size BYTES` of the disk |
 //! | `write SLOT VALUE` | `written SLOT VALUE` once it is flushed to the disk |
 //! | `read SLOT` | `record SLOT VALUE`, `empty SLOT`, or `damaged SLOT` |
@@ -31,6 +32,7 @@ mod memory;
 mod record;
 mod service;
 mod setup;
+mod writer;
 
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -52,6 +54,7 @@ fn main() {
     code::start(&command_line);
     setup::load_modules();
     counter::start(&command_line);
+    writer::start(&command_line);
     setup::configure_network(&command_line);
     let service = Arc::new(service::Service::new(boot_id, disk::find(), verified));
     match TcpListener::bind(("0.0.0.0", PORT)) {

@@ -87,6 +87,7 @@ impl Service {
             ["memory"] => format!("memory {}", self.verified.words()),
             ["ping"] => format!("pong {} {}", self.boot_id, self.pings.fetch_add(1, Ordering::Relaxed) + 1),
             ["clock"] => format!("clock {}", UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()),
+            ["levels"] => format!("levels {}", setup::processor_levels()?.join(" ")),
             ["size"] => format!("size {}", self.disk()?.size()?),
             ["write", slot, value] => {
                 self.disk()?.write_record(slot.parse()?, value.parse()?)?;

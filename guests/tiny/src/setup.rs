@@ -96,6 +96,14 @@ pub fn eject(disk: &str) -> std::io::Result<()> {
     Err(std::io::ErrorKind::NotFound.into())
 }
 
+/// The levels of x86-64 that glibc finds in this processor, such as `x86-64-v3`.
+pub fn processor_levels() -> std::io::Result<Vec<String>> {
+    let help = Command::new("/bin/ld.so").arg("--help").output()?.stdout;
+    let help = String::from_utf8_lossy(&help);
+    let supported = help.lines().filter_map(|line| line.trim().strip_suffix(" (supported, searched)"));
+    Ok(supported.filter(|name| name.starts_with("x86-64-v")).map(str::to_owned).collect())
+}
+
 fn ip(args: &[&str]) {
     match Command::new("/bin/busybox").arg("ip").args(args).status() {
         Ok(status) if status.success() => {}

@@ -17,6 +17,8 @@ const PC_DEVICES: [&str; 7] = ["ahci", "sd_mod", "e1000", "e1000e", "xhci_pci", 
 /// Loaded only in a guest with UEFI.
 const UEFI_MODULE: &str = "efivarfs";
 const BUSYBOX: &str = "/bin/busybox";
+/// glibc's loader, which tells the processor's level as a distribution sees it.
+const LOADER: &str = "/lib64/ld-linux-x86-64.so.2";
 const TRIPLE: &str = "x86_64-unknown-linux-gnu";
 
 /// Makes `vmlinuz` and `initrd` in the folder that it returns, `target/guests/tiny`.
@@ -49,6 +51,7 @@ fn build(kernel: &Kernel, drivers: &[&str], folder: &Path) -> Result<()> {
     archive.character_device("dev/console", 5, 1);
     archive.program("init", &program);
     archive.program("bin/busybox", &read(Path::new(BUSYBOX))?);
+    archive.program("bin/ld.so", &read(Path::new(LOADER))?);
     // The guest loads them in the order of their names.
     for (number, module) in kernel.modules(drivers)?.iter().enumerate() {
         let name = module.file_name().unwrap_or_default().to_string_lossy();

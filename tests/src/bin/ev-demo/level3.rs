@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ev_tests::{Answered, StreamReport, System, TestLab};
+use ev_tests::{Answered, StreamReport, System, TestLab, TinyImage};
 
 use super::{Story, indent};
 
@@ -19,7 +19,8 @@ pub fn tell(story: &Story, kills: u32, accelerator: Option<&str>) {
         "Level 3: two hosts, a quorum server, and a guest with two processors that checks its own memory all the time",
     );
     let lab = TestLab::up(2, 1);
-    let (system, stream) = System::tiny(&lab);
+    let image = if accelerator.is_some() { TinyImage::find().light() } else { TinyImage::find() };
+    let (system, stream) = System::start(&lab, &image, 2, &[]).with_client();
     if let Some(accelerator) = accelerator {
         system.assert_runs_with("h1", accelerator);
         story.tell(&format!("the guest runs with the accelerator {accelerator}"));
