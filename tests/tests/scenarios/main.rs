@@ -30,6 +30,7 @@ mod networks;
 mod older_state;
 mod packages;
 mod pools;
+mod processors;
 mod programs;
 mod protection;
 mod quorum_servers;

@@ -140,7 +140,7 @@ impl Broadcasts {
 
 /// Waits until both hosts are connected with the VM network in these ways.
 #[track_caller]
-fn uplinks(pool: Pool<'_>, wanted: [UplinkState; 2]) {
+pub fn uplinks(pool: Pool<'_>, wanted: [UplinkState; 2]) {
     eventually("the uplinks to be as expected", LIMIT, || {
         let networks: Vec<NetworkView> =
             pool.try_json("h1", &["network-list"]).map_err(|failure| failure.to_string())?;

@@ -1,8 +1,8 @@
 //! A running guest is raised from Level 2 to Level 3 again and again, and is never restarted.
 
-use ev_tests::{System, TestLab};
+use ev_tests::{Pool, TestLab};
 
-use super::KVM;
+use super::protected;
 
 const RAISES: usize = 10;
 
@@ -19,8 +19,7 @@ fn a_guest_is_raised_to_level_3_ten_times_beside_a_compiler_without_a_restart() 
 
 fn raise_again_and_again() {
     let lab = TestLab::up(2, 1);
-    let (system, stream) = System::tiny_unprotected(&lab);
-    system.assert_runs_with("h1", KVM);
+    let (system, stream) = protected(&lab, Pool::create(&lab));
     let boot_id = system.boot_id();
     for number in 1..=RAISES {
         system.pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);

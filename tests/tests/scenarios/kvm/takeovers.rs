@@ -2,12 +2,14 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use ev_tests::{BESIDE_LOAD, Load, Service, System, TestLab, TinyGuest, TinyImage, in_client};
+use ev_tests::{BESIDE_LOAD, Load, Memories, Pool, Service, System, TestLab, TinyGuest, TinyImage, in_client};
 
-use super::{KVM, LIMIT};
+use super::{KVM, LIMIT, protected};
 use crate::firmware::ask;
 
 const TAKEOVERS: usize = 10;
+/// Before this takeover, the guest is stopped at a checkpoint, and its memory is compared with the standby's.
+const TAKEOVER_WITH_COMPARISON: usize = 2;
 /// After this many takeovers, the guest's clock may have moved this far against the host's.
 const TAKEOVERS_FOR_CLOCK: usize = 5;
 const CLOCK_ERROR_MAX: Duration = Duration::from_millis(50);
@@ -25,14 +27,20 @@ fn ten_hosts_die_in_turn_and_a_guest_of_qemu_10_loses_nothing() {
 }
 
 fn hosts_die_in_turn(lab: &TestLab) {
-    let (system, stream) = System::tiny(lab);
+    let (system, stream) = protected(lab, Pool::create(lab));
     let load = Load::start(lab, 0, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
     let (boot_id, clock_before) = (system.boot_id(), clock_ahead_us(lab));
     let mut asked = "h1".to_owned();
     for number in 1..=TAKEOVERS {
         load.wait_for_more(5, LIMIT);
         system.assert_runs_with(&asked, KVM);
-        let gone_on = system.kill_active(&stream, &asked);
+        let gone_on = system.goes_on_elsewhere_after(&stream, &asked, |active| {
+            if number == TAKEOVER_WITH_COMPARISON {
+                let pages = Memories::at_next_checkpoint(&system, active).assert_equal();
+                println!("the standby has the guest's whole memory, in which {pages} pages are in use");
+            }
+            lab.kill(active).expect("the host dies");
+        });
         println!("takeover {number}: no answer for {:?}", gone_on.blackout);
         system.bring_back(&stream, &gone_on);
         asked = gone_on.to;
@@ -76,7 +84,8 @@ fn a_guest_of_qemu_10_with_uefi_and_the_devices_of_windows_survives_a_takeover()
 }
 
 fn windows_survives(lab: &TestLab) {
-    let (system, stream) = System::start_like_windows(lab).with_client();
+    let (system, stream) =
+        System::start(lab, &TinyImage::find_for_pc().checking_little(), 2, &["--windows"]).with_client();
     let boot_id = system.boot_id();
     ask(lab, "bytes on its SATA disk", |guest| guest.fill(BESIDE_LOAD.0, 4, 7));
     system.kill_active(&stream, "h1");

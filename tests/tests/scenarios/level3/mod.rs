@@ -5,6 +5,7 @@ mod database;
 mod links;
 mod power;
 mod programs;
+pub mod proof;
 mod queue;
 mod reboot;
 mod slow;
