@@ -31,7 +31,8 @@ const WITH_VLANS: [&str; 4] = [
 /// The need of the test with this name, which includes its modules.
 pub fn need_of(name: &str) -> Option<Need> {
     let function = name.rsplit("::").next().unwrap_or(name);
-    if name.starts_with("kvm::") {
+    // The unit tests of this program's own module `kvm` need nothing.
+    if name.starts_with("kvm::") && !name.contains("::tests::") {
         Some(Need::Kvm)
     } else if function.contains("under_kvm") {
         Some(Need::KvmDevice)
@@ -161,5 +162,6 @@ mod tests {
     #[test]
     fn the_name_of_a_test_tells_its_need() {
         assert_eq!(NAMES.map(need_of), [Some(Need::KvmDevice), Some(Need::Vlans), Some(Need::Kvm), None]);
+        assert_eq!(need_of("kvm::job::tests::a_unit_test"), None);
     }
 }

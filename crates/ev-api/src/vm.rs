@@ -67,7 +67,7 @@ pub struct VmCreate {
     pub name: String,
     pub vcpus: u16,
     pub memory_mib: u32,
-    /// A processor model of QEMU, such as `EPYC-Rome-v2` or `Westmere,+avx`. Absent or `best`: the best one that all hosts have.
+    /// A processor model of QEMU, such as `EPYC-Rome-v2` or `Haswell-v4,-avx2`. Absent or `best`: the best one that all hosts have.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_model: Option<String>,
     pub uefi: bool,

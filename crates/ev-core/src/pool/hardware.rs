@@ -26,6 +26,7 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use super::vms::{check_disk, too_many};
 use crate::authority::Power;
+use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, VmId};
 use crate::vm::{Bus, DISKS_MAX, Device, Devices, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk, Size, Vm};
 
@@ -79,6 +80,12 @@ pub enum HardwareChange {
     },
     /// Gives the VM a PCI bridge at its next start.
     AddBridge,
+}
+
+impl HardwareChange {
+    pub(super) fn needs(&self) -> FeatureLevel {
+        if matches!(self, Self::CpuModel { .. }) { FeatureLevel::PROCESSOR_MODELS } else { FeatureLevel::HOT_PLUG }
+    }
 }
 
 /// A change of hardware, as events describe it.
