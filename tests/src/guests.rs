@@ -110,7 +110,7 @@ impl TinyImage {
     /// The same guest, which verifies only 4 MiB. The emulated machine of `--kvm` is too slow for more.
     #[must_use]
     pub fn checking_little(self) -> Self {
-        Self { work: "ev.memory=4/50", ..self }
+        Self { work: "ev.memory=4/200", ..self }
     }
 
     /// The same with half of the memory, which is too little for UEFI.

@@ -20,7 +20,8 @@ pub fn eventually<T, E: Display>(what: &str, limit: Duration, mut look: impl FnM
             Err(instead) if Instant::now() >= deadline => {
                 panic!("waited {} s in vain for {what}; the last look said: {instead}", limit.as_secs())
             }
-            Err(_) => std::thread::sleep(LOOK_INTERVAL),
+            // A look starts a program, which takes much of a slow machine.
+            Err(_) => std::thread::sleep(ev_pace::deadline(LOOK_INTERVAL)),
         }
     }
 }

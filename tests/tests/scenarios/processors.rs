@@ -19,7 +19,7 @@ pub fn alert(pool: Pool<'_>, kind: &str) -> String {
     eventually(kind, LIMIT, || {
         let alerts: Vec<Value> = pool.try_json("h1", &["alert-list"]).map_err(|failure| failure.to_string())?;
         let found = alerts.iter().find(|alert| alert["kind"] == kind);
-        found.map(|alert| alert["text"].to_string()).ok_or_else(|| format!("{alerts:?}"))
+        found.map(|alert| alert["message"].to_string()).ok_or_else(|| format!("{alerts:?}"))
     })
 }
 
