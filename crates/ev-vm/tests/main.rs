@@ -6,6 +6,7 @@ mod clock;
 mod ends;
 mod guest;
 mod isolation;
+mod kvm;
 mod qmp;
 mod ram;
 mod support;

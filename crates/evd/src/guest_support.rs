@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ev_core::processor::Offer;
-use ev_vm::accelerator::TrialFailure;
+use ev_vm::accelerator::{TrialFailure, WhyNotKvm};
 use ev_vm::{Accelerator, Qemu, QemuUser, Version};
 use tokio::sync::Mutex;
 
-/// A trial of KVM that ran out of time is repeated after this time.
+/// A trial of KVM that failed is repeated after this time.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(60);
 /// QEMU is asked for its processor models again after this time. New microcode can change them while the host runs.
 const OFFER_INTERVAL: Duration = Duration::from_secs(600);
@@ -41,10 +41,12 @@ impl GuestSupport {
         if self.has_had_kvm.load(Ordering::Relaxed) { tried.after_kvm() } else { (tried, None) }
     }
 
-    /// Repeats the trial of KVM if it has failed on a host that uses KVM, and if that is due.
+    /// Repeats the trial of KVM if it has failed on a host that has had KVM, and if that is due.
     pub async fn repeat_trial(&self, qemu: &Qemu, user: &QemuUser) {
         let mut repeated = self.repeated.lock().await;
-        if repeated.is_none_or(|at| at.elapsed() >= TRIAL_INTERVAL) && self.accelerator(qemu, user).await.1.is_some() {
+        let has_failed = matches!(qemu.accelerator(user).await, Accelerator::Tcg { reason: WhyNotKvm::TrialFailed(_) });
+        let is_due = repeated.is_none_or(|at| at.elapsed() >= TRIAL_INTERVAL);
+        if has_failed && is_due && self.has_had_kvm.load(Ordering::Relaxed) {
             qemu.try_kvm_again(user).await;
             *repeated = Some(Instant::now());
         }

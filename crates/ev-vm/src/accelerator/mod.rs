@@ -170,13 +170,16 @@ impl Qemu {
 
     async fn try_kvm(&self, user: &QemuUser) -> Accelerator {
         let mut result = self.run_trial("kvm", user).await;
-        if matches!(result, Err(TrialFailure::TimedOut { .. })) {
+        if result.is_err() {
             // The host may just have been busy, and to be wrong makes guests slow for long.
             result = self.run_trial("kvm", user).await;
         }
         match result {
             Ok(()) => Accelerator::Kvm,
-            Err(failure) => Accelerator::Tcg { reason: WhyNotKvm::TrialFailed(failure) },
+            Err(failure) => {
+                tracing::warn!(%failure, "a trial guest did not run under KVM");
+                Accelerator::Tcg { reason: WhyNotKvm::TrialFailed(failure) }
+            }
         }
     }
 

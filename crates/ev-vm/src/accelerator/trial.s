@@ -199,6 +199,7 @@ on_syscall:
 
     mov     $SUCCESS, %eax
     out     %eax, $0xf4
+    jmp     4f                      # QEMU 10.0 ends a little later, with the last value that it got
 fail:
     mov     $1, %eax
     out     %eax, $0xf4
