@@ -24,7 +24,7 @@ const MEMORY_MIB: &str = "5120";
 /// Size of `/var/tmp` in the machine. The file is sparse.
 const DISK_BYTES: u64 = 200 << 30;
 
-/// What is needed to start the machine.
+/// The kernel and the settings with which the machine starts.
 #[derive(Debug)]
 pub struct Machine {
     kernel: Kernel,
