@@ -84,9 +84,14 @@ fn a_guest_of_qemu_10_with_uefi_and_the_devices_of_windows_survives_a_takeover()
 }
 
 fn windows_survives(lab: &TestLab) {
-    let (system, stream) =
-        System::start(lab, &TinyImage::find_for_pc().checking_little(), 2, &["--windows"]).with_client();
+    let image = TinyImage::find_for_pc().checking_little();
+    let mut arguments = image.create_verifying_arguments("tiny", "256M", TinyImage::ADDRESS);
+    arguments.push("--windows".to_owned());
+    // Nothing else may run while UEFI does: a late interrupt in it can end the emulated machine (ADR 57).
+    let system = System::unprotected(lab, Pool::create(lab), "tiny", &arguments);
     let boot_id = system.boot_id();
+    system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
+    let (system, stream) = system.with_client();
     ask(lab, "bytes on its SATA disk", |guest| guest.fill(BESIDE_LOAD.0, 4, 7));
     system.kill_active(&stream, "h1");
     system.assert_runs_with("h2", KVM);
