@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use ev_api::user::UserInvited;
 use ev_lab::PowerState;
@@ -9,6 +10,7 @@ use ev_lab::PowerState;
 use crate::guests::programs;
 use crate::lab::TestLab;
 use crate::pool::Pool;
+use crate::wait::eventually;
 
 /// Before a command of `ev-lab` that a script asks for.
 const REQUEST: &str = "lab: ";
@@ -24,6 +26,7 @@ pub fn use_console(lab: &TestLab, machine: &str, pool: Pool<'_>, user: &str, scr
     let invited: UserInvited = pool.json(host, &["user-add", user, "--role", "administrator"]);
     let link = invited.link.expect("a host of this version knows the console's address");
     let (address, secret) = link.split_once("/#/invitation/").expect("the console's page for invitations");
+    wait_for_addresses(lab, machine);
     let mut node = lab.command(machine, "node").expect("the machine is switched on");
     node.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../console/e2e"));
     node.args([script, address, secret, argument]);
@@ -42,4 +45,16 @@ pub fn use_console(lab: &TestLab, machine: &str, pool: Pool<'_>, user: &str, scr
         }
     }
     assert!(node.wait().expect("it has ended").success(), "the script has failed");
+}
+
+/// Linux confirms the IPv6 address of a new interface after one or two seconds. Chromium then ends all its requests with
+/// `ERR_NETWORK_CHANGED`, also those to IPv4 addresses.
+fn wait_for_addresses(lab: &TestLab, machine: &str) {
+    eventually("Linux to confirm the machine's addresses", Duration::from_secs(10), || {
+        let mut ip = lab.command(machine, "ip").expect("the machine is switched on");
+        let listed = ip.args(["-oneline", "address", "show", "up"]).output().expect("ip is installed");
+        assert!(listed.status.success(), "{listed:?}");
+        let listed = String::from_utf8_lossy(&listed.stdout);
+        listed.lines().find(|line| line.contains("tentative")).map_or(Ok(()), |line| Err(line.to_owned()))
+    });
 }
