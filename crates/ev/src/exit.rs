@@ -70,6 +70,16 @@ impl From<ApiError> for Failure {
     }
 }
 
+/// `ev` sends only the fields of its own version, so a host that refuses one as unknown is older.
+fn hint_for(error: &ApiError) -> Option<String> {
+    if error.error == ErrorCode::Invalid && error.message.starts_with("there is no field ") {
+        let upgrade = "the host that answered runs an older version of Evenkeel than this ev. Usually that is the pool \
+                       master, which ev pool-show names. Upgrade all hosts, and try again";
+        return Some(upgrade.to_owned());
+    }
+    error.hint.clone()
+}
+
 fn code_and_hint(failure: &Failure) -> (u8, Option<String>) {
     match failure {
         Failure::Local { code, hint, .. } => (*code, hint.clone()),
@@ -93,7 +103,7 @@ fn code_and_hint(failure: &Failure) -> (u8, Option<String>) {
                 | ErrorCode::Internal
                 | ErrorCode::Other => FAILED,
             };
-            (code, error.hint.clone())
+            (code, hint_for(error))
         }
         Failure::Client(ClientError::TimedOut(_)) => (TIMED_OUT, None),
         Failure::Client(ClientError::NotThisPool { .. }) => (
@@ -122,4 +132,19 @@ pub fn report(result: Result<(), Failure>) -> ExitCode {
         eprintln!("    {}", plain(&hint));
     }
     ExitCode::from(code)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_field_that_an_older_host_does_not_know_is_explained() {
+        let hint = |message| {
+            let error = ApiError::new(ErrorCode::Invalid, message).hint("it must be a number");
+            code_and_hint(&error.into()).1.unwrap()
+        };
+        assert!(hint("there is no field cpu_model in this request").contains("Upgrade all hosts"));
+        assert_eq!(hint("the field vcpus is missing"), "it must be a number");
+    }
 }
