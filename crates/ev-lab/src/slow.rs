@@ -9,6 +9,10 @@ use crate::lab::Lab;
 use crate::plan::DiskKind;
 use crate::tool::{run, text};
 
+/// Each read takes this long, in milliseconds. If all delays are shorter, `dm-delay` waits in a busy loop and takes a whole
+/// processor from the hosts (`flush_worker_fn` in Linux 6.12).
+const READ_MS: u32 = 50;
+
 /// The file beside an image that has the time of each flush, in milliseconds.
 fn delay_file(image: &Path) -> PathBuf {
     image.with_extension("flush-ms")
@@ -23,7 +27,7 @@ pub(crate) fn with_delay(
     let Ok(flush_ms) = fs::read_to_string(delay_file(image)) else { return mount(device) };
     run("modprobe", &["dm-delay"])?;
     let (name, sectors) = (format!("ev-lab{}", device.replace('/', "-")), run("blockdev", &["--getsz", device])?);
-    let table = format!("0 {} delay {device} 0 0 {device} 0 0 {device} 0 {flush_ms}", sectors.trim());
+    let table = format!("0 {} delay {device} 0 {READ_MS} {device} 0 0 {device} 0 {flush_ms}", sectors.trim());
     run("dmsetup", &["create", "--noudevsync", &name, "--table", &table])?;
     let kernel_name = run("dmsetup", &["info", "--columns", "--noheadings", "-o", "blkdevname", &name]);
     let mounted = kernel_name.and_then(|kernel_name| mount(&format!("/dev/{}", kernel_name.trim())));
@@ -32,8 +36,8 @@ pub(crate) fn with_delay(
 }
 
 impl Lab {
-    /// Restarts a host with a storage whose flushes take `flush`. Until the host is switched off, its programs can write
-    /// `bytes_per_s` there.
+    /// Restarts a host with a storage whose flushes take `flush`, and whose reads are slow too. Until the host is switched
+    /// off, its programs can write `bytes_per_s` there.
     pub fn restart_with_slow_storage(&self, name: &str, flush: Duration, bytes_per_s: u64) -> Result<(), LabError> {
         let node = self.running(name)?;
         let write = |path: PathBuf, text: String| fs::write(&path, text).map_err(LabError::file("write", path));

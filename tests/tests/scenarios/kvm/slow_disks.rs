@@ -9,7 +9,7 @@ use super::{KVM, LIMIT};
 const FLUSH: Duration = Duration::from_millis(20);
 const BYTES_PER_S: u64 = 150_000_000;
 /// The median is taken of at least this many pauses.
-const CHECKPOINTS: u64 = 60;
+const CHECKPOINTS: u64 = 150;
 const RATIO_MAX: f64 = 1.2;
 
 #[test]
