@@ -76,10 +76,11 @@ impl Runner {
         }
         let folder = self.logs.join(name.replace("::", "-"));
         fs::create_dir_all(&folder)?;
-        let environment = vec![
+        let mut environment = vec![
             ("EV_TEST_PROGRAMS", self.programs.path().to_string_lossy().into_owned()),
             (ev_pace::SLOWNESS_VARIABLE, self.slowness.to_string()),
         ];
+        environment.extend(std::env::var("RUST_LOG").ok().map(|filter| ("RUST_LOG", filter)));
         let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
         Ok(Job { folder, program: linked, arguments, working_folder: working_folder.to_owned(), environment })
     }
