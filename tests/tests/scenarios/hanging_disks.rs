@@ -3,9 +3,12 @@
 
 use std::time::{Duration, Instant};
 
+use ev_failpoint::Step;
 use ev_lab::DiskKind;
 use ev_pace::deadline;
 use ev_tests::{Load, LoadReport, Protected, Service, System, TestLab, TinyGuest, TinyImage, eventually, in_client};
+
+use crate::level3::steps::until_reached;
 
 const HANG: Duration = Duration::from_secs(60);
 /// A load writes for so long into a hang, and into the time after it. Its longest wait is at the beginning of each.
@@ -122,5 +125,34 @@ fn a_disk_that_hangs_on_either_host_stops_a_level_3_guest_for_two_seconds_at_mos
     }
     assert_eq!(system.protected("h1").active_host(), "h2");
     assert_eq!(system.boot_id(), boot_id, "the guest went on");
+    assert_nothing_is_missing(&lab, &report);
+}
+
+#[test]
+fn a_disk_that_hangs_at_the_first_checkpoint_does_not_end_the_guest() {
+    let lab = TestLab::up(2, 1);
+    let system = System::start_tiny(&lab);
+    system.protected("h1");
+    let load = Load::start(&lab, 0, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
+    let (pool, boot_id) = (system.pool, system.boot_id());
+    pool.ok("h1", &["pool-set", "--storage-timeout", STORAGE_TIMEOUT]);
+    for host in ["h2", "h1"] {
+        pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);
+        system.wait("h1", "the standby to be released", |view| view.level == 2 && view.memory.is_none());
+        pool.wait_in_sync("h1", system.vm, LIMIT);
+        let before_pause = lab.stop_at("h1", Step::ActiveBeforeStop);
+        pool.ok("h1", &["vm-protect", system.vm, "--level", "3"]);
+        until_reached(&before_pause);
+        lab.hang_disk(host, DiskKind::Storage).expect("hangs");
+        before_pause.disarm().expect("the Availability Manager continues");
+        std::thread::sleep(WATCHED);
+        load.wait_for_more(10, LIMIT);
+        lab.answer_disk(host, DiskKind::Storage).expect("answers");
+        system.protected("h1");
+        assert_eq!(system.boot_id(), boot_id, "the disk of {host} hung");
+    }
+    let report = load.stop();
+    println!("{report:?}");
+    assert_eq!(report.reconnects, 0);
     assert_nothing_is_missing(&lab, &report);
 }

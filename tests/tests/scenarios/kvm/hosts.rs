@@ -1,13 +1,16 @@
 //! Hosts whose processors differ, or whose KVM fails.
 
 use ev_api::host::HostView;
-use ev_tests::{ChangedQemu, Pool, TestLab, programs};
+use ev_tests::{ChangedQemu, Pool, TestLab, eventually, programs};
+use serde_json::Value;
 
-use super::{KVM, protected};
+use super::{KVM, LIMIT, protected};
 use crate::level3::proof::is_not_protected_because;
 use crate::processors::{alert, levels};
 
 const WITHOUT_AVX2: &str = r#"export LD_PRELOAD="$folder/without_avx2.so $LD_PRELOAD""#;
+const TRIAL_HANGS: &str = r#"case "$*" in *isa-debug-exit*) exec sleep 3600;; esac"#;
+const TRIAL_FAILS: &str = "kvm-trial-fails";
 
 #[test]
 fn a_guest_gets_x86_64_v3_and_a_lost_feature_raises_an_alert_and_new_vms_get_a_model_of_both_hosts() {
@@ -57,11 +60,27 @@ fn a_standby_without_kvm_is_never_protected_and_a_slow_trial_does_not_end_kvm() 
     system.wait("h1", "h2 to report KVM again", |_| hosts().iter().all(|host| host.accelerator == KVM));
 
     lab.kill("h2").expect("the host dies");
-    qemu.change("h2", r#"case "$*" in *isa-debug-exit*) exec sleep 3600;; esac"#);
+    qemu.change("h2", TRIAL_HANGS);
     lab.start("h2").expect("the host starts");
-    println!("{}", alert(pool, "kvm-trial-fails"));
+    println!("{}", alert(pool, TRIAL_FAILS));
     assert!(hosts().iter().all(|host| host.accelerator == KVM), "{:?}", hosts());
     system.kill_active(&stream, "h1");
     system.assert_runs_with("h2", KVM);
     system.unnoticed(stream, &["h1", "h2"]);
+}
+
+#[test]
+fn a_trial_of_kvm_that_has_failed_is_repeated_and_its_alert_ends() {
+    let qemu = ChangedQemu::default();
+    let lab = TestLab::up_with(&qemu);
+    let pool = Pool::create(&lab);
+    lab.kill("h2").expect("the host dies");
+    qemu.change("h2", TRIAL_HANGS);
+    lab.start("h2").expect("the host starts");
+    alert(pool, TRIAL_FAILS);
+    qemu.change("h2", "");
+    eventually("the alert to end", LIMIT, || {
+        let alerts: Vec<Value> = pool.json("h1", &["alert-list"]);
+        alerts.iter().find(|alert| alert["kind"] == TRIAL_FAILS).map_or(Ok(()), |alert| Err(alert.to_string()))
+    });
 }

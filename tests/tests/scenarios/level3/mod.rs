@@ -9,7 +9,7 @@ pub mod proof;
 mod queue;
 mod reboot;
 mod slow;
-mod steps;
+pub mod steps;
 mod switch;
 mod windows;
 

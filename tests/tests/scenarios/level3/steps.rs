@@ -32,7 +32,7 @@ const STANDBY: [Step; 6] = [
 ];
 
 #[track_caller]
-pub(super) fn until_reached(failpoint: &Failpoint) {
+pub fn until_reached(failpoint: &Failpoint) {
     eventually("the step", LIMIT, || failpoint.reached().ok_or(format!("nobody came to {failpoint:?}")));
 }
 
