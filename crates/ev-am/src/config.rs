@@ -159,6 +159,8 @@ pub mod tests {
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,
+            kept_on: [].into(),
+            host_out: None,
             labels: Default::default(),
             authority: ev_core::authority::Authority::default(),
         };

@@ -19,7 +19,8 @@ use serde::{Deserialize, Serialize};
 ///   VMs, roles for all VMs with a label, disks that begin with data, reboots of hosts that were restarted during
 ///   their maintenance, VMs that get their labels and their start in the step that creates them, and an end for the
 ///   return of a VM to a snapshot.
-/// - 9 (2026-12): processor models with a version and features, and their change.
+/// - 9 (2026-12): processor models with a version and features, and their change, replicas that are kept until another
+///   copy is proved, hosts that leave only when their VMs run elsewhere, and a way out of a failed return to a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -110,6 +111,12 @@ impl FeatureLevel {
     pub const LAST_STEPS: Self = Self(8);
     /// Hosts report the processor models that they can show. VMs have models with features, and can get another model.
     pub const PROCESSOR_MODELS: Self = Self(9);
+    /// A host keeps the replicas and snapshots of a VM that has left it, until the pool master releases them.
+    pub const PROVED_DELETIONS: Self = Self(9);
+    /// A host leaves service only when the other hosts have shown that they run its VMs.
+    pub const CARRIED_VMS: Self = Self(9);
+    /// Hosts check their copies before a VM goes back to a snapshot. If the return fails, it can go to another snapshot.
+    pub const CHANGED_REVERTS: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let [`crate::pool::Command::needs`] name the new level there.
     pub const SUPPORTED: Self = Self(9);

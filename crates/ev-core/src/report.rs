@@ -11,6 +11,7 @@ use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, SnapshotId, VmId};
 use crate::pool::Stranger;
 use crate::tolerant::or_default;
+use crate::vm::Vm;
 
 /// Disks that a host's daemon found and put aside, because no VM of the pool has a right to them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -302,6 +303,17 @@ impl Level3Report {
 pub struct SnapshotCopy {
     pub id: SnapshotId,
     pub stage: SnapshotStage,
+    /// The length of all files of a complete copy together, as last seen on the storage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_bytes: Option<u64>,
+}
+
+impl SnapshotCopy {
+    /// Whether the copy is complete, and its host has seen all its files. `size_bytes`: that of the snapshot's disks.
+    #[must_use]
+    pub fn is_whole(&self, size_bytes: u64) -> bool {
+        self.stage == SnapshotStage::Complete && self.file_bytes.is_some_and(|found| found >= size_bytes)
+    }
 }
 
 /// How far a host's copy of a snapshot is.
@@ -338,4 +350,19 @@ pub struct AmReport {
     /// The feature level of the Availability Manager's program. This program can be older than the daemon on the same host.
     #[serde(default)]
     pub features: FeatureLevel,
+}
+
+impl AmReport {
+    /// Whether this host has opened its replica of each disk of the VM, and can use it.
+    #[must_use]
+    pub fn has_opened_disks(&self, vm: &Vm) -> bool {
+        let is_open = |id| self.disks.iter().any(|disk| disk.disk == id && disk.local == ReplicaState::Online);
+        vm.config.all_disks().all(|(_, disk)| is_open(disk.id))
+    }
+
+    /// Whether this host can't read or write one of its replicas.
+    #[must_use]
+    pub fn has_failed_disk(&self) -> bool {
+        self.disks.iter().any(|disk| disk.local == ReplicaState::Failed)
+    }
 }

@@ -2,7 +2,7 @@
 
 mod devices;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -267,6 +267,26 @@ pub struct MovedFrom {
     pub unix_ms: u64,
 }
 
+/// The replicas on a host that a VM has left.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeptReplicas {
+    /// When the VM left, in milliseconds since 1970.
+    pub unix_ms: u64,
+    pub why: LeftBy,
+}
+
+/// How a VM has left a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LeftBy {
+    /// It has moved away, and may move back.
+    Move,
+    /// It was to move there, and did not. So the replicas are not kept for the usual time.
+    CancelledMove,
+    /// A person has ended its protection, or has chosen another second host.
+    Placement,
+}
+
 /// A VM in the pool state: everything that its hosts need to know to run it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vm {
@@ -302,6 +322,12 @@ pub struct Vm {
     pub moving: Option<Moving>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<MovedFrom>,
+    /// Hosts that it has left, and that keep their replicas. From feature level 9 on, this replaces `moved_from`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub kept_on: BTreeMap<HostId, KeptReplicas>,
+    /// A host of it that is out of service. The active host gives up the replicas there without waiting for an answer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_out: Option<HostId>,
     /// A role can be for all VMs with a label, so labels give rights.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub labels: BTreeSet<String>,

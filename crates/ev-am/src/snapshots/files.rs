@@ -1,6 +1,6 @@
 //! The folders of this host's snapshots: see [`ev_mirror::snapshot`]. One that ends in `.gone` is being removed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -38,8 +38,14 @@ impl Folders {
         remove(&folder(&self.replica, id))
     }
 
-    pub fn complete_ones(&self) -> io::Result<Vec<SnapshotId>> {
+    fn complete_ones(&self) -> io::Result<Vec<SnapshotId>> {
         Ok(self.all()?.iter().filter_map(|path| id_of(path)).collect())
+    }
+
+    /// The complete ones, each with the length of all its files together, if that can be read.
+    pub fn measure(&self) -> io::Result<BTreeMap<SnapshotId, Option<u64>>> {
+        let length = |id| fs::read_dir(folder(&self.replica, id))?.map(|file| Ok(file?.metadata()?.len())).sum();
+        Ok(self.complete_ones()?.into_iter().map(|id| (id, io::Result::ok(length(id)))).collect())
     }
 
     /// Removes what is not complete. To be called before the disks are opened; large files are removed later.
@@ -162,5 +168,29 @@ mod tests {
         fs::rename(&away, &all).unwrap();
         snapshots.tick();
         assert!(snapshots.has(ID));
+    }
+
+    #[test]
+    fn what_becomes_of_a_complete_copy_on_the_storage_is_reported() {
+        let (_outer, folders) = folders();
+        folders.complete(ID).unwrap();
+        let copy = folder(&folders.replica, ID);
+        let mut snapshots = super::super::Snapshots::open(folders.replica);
+        let mut reported = || {
+            snapshots.checked -= super::super::CHECK_INTERVAL;
+            snapshots.tick();
+            while snapshots.checking.is_some() {
+                snapshots.tick();
+            }
+            snapshots.reports().iter().map(|copy| copy.file_bytes).collect::<Vec<_>>()
+        };
+        assert_eq!(reported(), [Some(4)]);
+        fs::write(copy.join("disk-0.raw"), "d").unwrap();
+        assert_eq!(reported(), [Some(1)]);
+        fs::rename(&copy, copy.with_extension("away")).unwrap();
+        assert_eq!(reported(), []);
+        fs::rename(copy.with_extension("away"), &copy).unwrap();
+        fs::write(copy.with_file_name(Uuid::from_u128(8).to_string()), "no folder").unwrap();
+        assert_eq!(reported(), [Some(1), None], "one that can't be read hides no other one");
     }
 }

@@ -11,6 +11,7 @@ mod take;
 mod work;
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
@@ -30,6 +31,12 @@ pub use work::Work;
 /// For this time, the AM reports a dropped snapshot to the pool master as dropped. Later it reports that there is no such snapshot.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 
+/// Time between two checks whether the complete copies are still on the storage.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The complete copies on the storage, each with the length of its files.
+type Found = io::Result<BTreeMap<SnapshotId, Option<u64>>>;
+
 /// State of this host's copy of a snapshot.
 enum Known {
     Filling(Begun),
@@ -37,7 +44,12 @@ enum Known {
         thread: JoinHandle<Result<(), String>>,
         saved_bytes: u64,
     },
-    Complete,
+    Complete {
+        /// When that was last known to be so.
+        at: Instant,
+        /// `None`: its files were not measured yet, or can't be.
+        file_bytes: Option<u64>,
+    },
     Ended {
         since: Instant,
         /// `None`: it was deleted.
@@ -57,6 +69,10 @@ pub struct Snapshots {
     moments: Moments,
     /// The folder of the snapshots could not be read. Until it can, the pool master takes them for missing.
     is_unread: bool,
+    /// When the last check of the storage began.
+    checked: Instant,
+    /// It has a thread of its own, because storage can hang.
+    checking: Option<JoinHandle<Found>>,
     /// The last snapshot that was asked for.
     pub taking: Option<Work>,
     /// The last return to a snapshot.
@@ -73,6 +89,8 @@ impl Snapshots {
             copies: BTreeMap::new(),
             moments: Moments::default(),
             is_unread: false,
+            checked: Instant::now(),
+            checking: None,
             taking: None,
             restoring: None,
         };
@@ -80,15 +98,39 @@ impl Snapshots {
         snapshots
     }
 
-    /// Finds complete snapshots, also those on storage that was away until now.
+    /// Finds out which complete copies the storage has now. It may have been away or replaced.
     pub fn look(&mut self) {
-        let found = self.folders.complete_ones();
+        let found = self.folders.measure();
         if let (Err(error), false) = (&found, self.is_unread) {
             tracing::warn!(%error, "cannot read the folder of the snapshots; will retry");
         }
         self.is_unread = found.is_err();
-        for id in found.into_iter().flatten() {
-            self.copies.entry(id).or_insert(Known::Complete);
+        if let Ok(found) = found {
+            // A check that is under way has seen an older state.
+            self.checking = None;
+            self.believe(Instant::now(), found);
+        }
+    }
+
+    /// `found` is what the storage had at `at` or later.
+    fn believe(&mut self, at: Instant, found: BTreeMap<SnapshotId, Option<u64>>) {
+        self.copies.retain(|_, copy| !matches!(copy, Known::Complete { at: known, .. } if *known <= at));
+        for (id, file_bytes) in found {
+            self.copies.entry(id).or_insert(Known::Complete { at, file_bytes });
+        }
+    }
+
+    /// Checks at intervals what the storage has. If it can't be read, the last result holds.
+    fn check_storage(&mut self) {
+        if let Some(thread) = self.checking.take_if(|thread| thread.is_finished()) {
+            if let Ok(Ok(found)) = thread.join() {
+                self.believe(self.checked, found);
+            }
+        } else if self.checking.is_none() && self.checked.elapsed() >= CHECK_INTERVAL {
+            let folders = self.folders.clone();
+            self.checked = Instant::now();
+            self.checking =
+                std::thread::Builder::new().name("snapshots".to_owned()).spawn(move || folders.measure()).ok();
         }
     }
 
@@ -98,7 +140,7 @@ impl Snapshots {
     }
 
     pub fn has(&self, id: SnapshotId) -> bool {
-        matches!(self.copies.get(&id), Some(Known::Complete))
+        matches!(self.copies.get(&id), Some(Known::Complete { .. }))
     }
 
     pub fn moments(&self) -> Moments {
@@ -110,7 +152,7 @@ impl Snapshots {
         let new = || Known::Filling(Begun { since: Instant::now(), disks: BTreeMap::new() });
         match self.copies.entry(filling.mark().snapshot).or_insert_with(new) {
             Known::Filling(begun) => drop(begun.disks.insert(disk, filling)),
-            Known::Moving { .. } | Known::Complete | Known::Ended { .. } => filling.give_up("it came too late"),
+            Known::Moving { .. } | Known::Complete { .. } | Known::Ended { .. } => filling.give_up("it came too late"),
         }
     }
 
@@ -119,6 +161,7 @@ impl Snapshots {
         if self.is_unread {
             self.look();
         }
+        self.check_storage();
         for (id, copy) in &mut self.copies {
             let ended = |why| Known::Ended { since: Instant::now(), why: Some(why) };
             match copy {
@@ -141,13 +184,14 @@ impl Snapshots {
                     }
                 },
                 Known::Moving { thread, .. } if thread.is_finished() => {
-                    let Known::Moving { thread, .. } = std::mem::replace(copy, Known::Complete) else { continue };
+                    let complete = Known::Complete { at: Instant::now(), file_bytes: None };
+                    let Known::Moving { thread, .. } = std::mem::replace(copy, complete) else { continue };
                     match thread.join().unwrap_or_else(|_| Err("the thread that completed it panicked".to_owned())) {
                         Ok(()) => tracing::info!(snapshot = %id, "the snapshot is complete"),
                         Err(why) => *copy = ended(why),
                     }
                 }
-                Known::Moving { .. } | Known::Complete | Known::Ended { .. } => {}
+                Known::Moving { .. } | Known::Complete { .. } | Known::Ended { .. } => {}
             }
         }
         let is_recent = |copy: &Known| !matches!(copy, Known::Ended { since, .. } if since.elapsed() >= REMEMBERED);
@@ -159,10 +203,14 @@ impl Snapshots {
         let stage = |copy: &Known| match copy {
             Known::Filling(begun) => Some(SnapshotStage::Filling { done_bytes: begun.saved_bytes() }),
             Known::Moving { saved_bytes, .. } => Some(SnapshotStage::Filling { done_bytes: *saved_bytes }),
-            Known::Complete => Some(SnapshotStage::Complete),
+            Known::Complete { .. } => Some(SnapshotStage::Complete),
             Known::Ended { why, .. } => why.clone().map(|why| SnapshotStage::Dropped { why }),
         };
-        self.copies.iter().filter_map(|(id, copy)| Some(SnapshotCopy { id: *id, stage: stage(copy)? })).collect()
+        let report = |(id, copy): (&SnapshotId, &Known)| {
+            let file_bytes = if let Known::Complete { file_bytes, .. } = copy { *file_bytes } else { None };
+            Some(SnapshotCopy { id: *id, stage: stage(copy)?, file_bytes })
+        };
+        self.copies.iter().filter_map(report).collect()
     }
 
     /// Removes this host's copy, complete or not. Blocks, so it is done on a thread of its own.
@@ -176,7 +224,7 @@ impl Snapshots {
                 }
                 // The result of the move does not matter any more.
                 Some(Known::Moving { thread, .. }) => drop(thread.join()),
-                Some(Known::Complete | Known::Ended { .. }) | None => {}
+                Some(Known::Complete { .. } | Known::Ended { .. }) | None => {}
             }
             folders.remove(id).map_err(|error| format!("its files could not be removed: {error}"))
         }

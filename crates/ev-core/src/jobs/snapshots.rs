@@ -101,7 +101,7 @@ mod tests {
 
     fn report(host: HostId, stage: Option<SnapshotStage>) -> (HostId, AmReport) {
         let mut report = crate::jobs::tests::report(host, GuestState::Absent);
-        report.snapshots = stage.into_iter().map(|stage| SnapshotCopy { id: ID, stage }).collect();
+        report.snapshots = stage.into_iter().map(|stage| SnapshotCopy { id: ID, stage, file_bytes: None }).collect();
         (host, report)
     }
 

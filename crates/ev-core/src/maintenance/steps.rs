@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use super::plan::{Wanted, Way, plan};
 use crate::authority::{AuthorityChange, Power};
+use crate::forecast::Now;
 use crate::ids::{HostId, VmId};
 use crate::moves::{Room, Situation, Transfer, transfer};
-use crate::pool::{Command, Exit, Job, JobEnd, JobKind, Maintenance, MaintenanceChange, PoolState, Stage, needs_host};
+use crate::pool::{
+    Command, Exit, Job, JobEnd, JobKind, Maintenance, MaintenanceChange, PoolState, Purpose, Stage, needs_host,
+};
 use crate::time::Instant;
 use crate::vm::{Desired, Level, Vm};
 
@@ -62,8 +65,36 @@ impl Steps {
                 Stage::Out => {}
                 Stage::Returning => self.take_back(now, situation, (*host, known), &mut out),
             }
+            let shut_down = known.vms.iter().filter(|(_, exit)| **exit == Exit::ShutsDown);
+            let held = shut_down.filter_map(|(vm, _)| state.vms.get(vm));
+            let free = held.filter(|vm| self.need_not_wait(now, situation, (*host, known), vm));
+            out.extend(free.map(|vm| Command::VmDesire { id: vm.id, desired: Desired::Running }));
         }
         out
+    }
+
+    /// Whether a VM that was shut down for a host's sake is to run again before that host is back.
+    fn need_not_wait(
+        &self,
+        now: Instant,
+        situation: Situation<'_>,
+        (host, known): (HostId, &Maintenance),
+        vm: &Vm,
+    ) -> bool {
+        let is_off = vm.authority.power == Power::Off && vm.desired.is_off();
+        if !is_off || vm.level == Level::Unprotected || vm.reverting.is_some() {
+            return false;
+        }
+        let Now { state, online, .. } = situation.now;
+        let serves = |other: &HostId| *other != host && online.contains(other) && state.takes_vms(*other);
+        let can_run = |other: HostId| vm.authority.holds_all_good(other) && has_room(situation, vm, other);
+        // A host that does not return with the power is like one that has died: the VM starts, or the usual alert says why not.
+        let has_died = known.how.purpose == Purpose::PowerOff && self.is_lost(now, host);
+        vm.hosts.iter().copied().filter(serves).any(|other| has_died || can_run(other))
+    }
+
+    fn is_lost(&self, now: Instant, host: HostId) -> bool {
+        self.silent_since.get(&host).is_some_and(|since| now.since(*since) >= SILENT_MAX)
     }
 
     fn empty(
@@ -111,7 +142,7 @@ impl Steps {
     ) -> Need {
         let state = situation.now.state;
         let is_late = known.how.until.is_some_and(|until| unix_ms >= until.moves_unix_ms);
-        let is_lost = |host| self.silent_since.get(&host).is_some_and(|since| now.since(*since) >= SILENT_MAX);
+        let is_lost = |host| self.is_lost(now, host);
         // A VM without a valid plan can be on its way to a host that a person has chosen.
         let chosen = vm.moving.filter(|moving| moving.to != host).map(|moving| Exit::Moves { to: moving.to });
         let exit = known.vms.get(&vm.id).copied().filter(|exit| is_possible(*exit, vm)).or(chosen);
@@ -203,6 +234,11 @@ impl Steps {
             out.push(Command::Maintenance { host, change: MaintenanceChange::Settled { vm: *id } });
         }
     }
+}
+
+/// Whether a host has what a VM needs for a start there. The host on which the VM ran last has it.
+fn has_room(situation: Situation<'_>, vm: &Vm, host: HostId) -> bool {
+    vm.authority.active == Some(host) || transfer(situation, vm, host, Room::ForAllVms).is_ok()
 }
 
 /// Whether a VM can still leave as planned. A person can have changed its hosts since.

@@ -106,6 +106,9 @@ impl World {
             self.let_live(number, luck);
         }
         for host in [H1, H2] {
+            if self.state.not_carried(host).all(|(vm, _)| vm.authority.power != Power::Off) {
+                self.state.carry_guests_of(host);
+            }
             if self.state.can_go(host) {
                 self.state.must(Command::Maintenance { host, change: MaintenanceChange::Gone });
             }
@@ -132,7 +135,9 @@ impl World {
                 next.map(start)
             }
             (None, Power::On { .. }, Desired::Running) => self.next_protection(&vm, number),
-            (None, Power::Off, _) => None,
+            (None, Power::Off, _) => {
+                self.next_protection(&vm, number).filter(|change| matches!(change, AuthorityChange::ReplicaGood { .. }))
+            }
         };
         if let Some(change) = change {
             // A host that is out of service refuses.
@@ -144,6 +149,9 @@ impl World {
     /// What its active host asks for: the other one's replicas, then its copy of the memory.
     fn next_protection(&self, vm: &Vm, number: u8) -> Option<AuthorityChange> {
         let other = vm.hosts.iter().copied().find(|host| Some(*host) != vm.authority.active)?;
+        if vm.host_out == Some(other) {
+            return vm.authority.holds_all_good(other).then_some(AuthorityChange::StandbyLost { host: other });
+        }
         if !vm.authority.holds_all_good(other) {
             return Some(AuthorityChange::ReplicaGood { disk: disk_id(number, 0), host: other });
         }
@@ -449,6 +457,7 @@ fn a_host_that_was_to_reboot_returns_after_its_next_boot_and_one_in_maintenance_
         boot: before,
         job: 1,
         vms: BTreeMap::new(),
+        carried: BTreeMap::new(),
     };
     let returns =
         |why: Option<&str>| OwnStep::Propose(MaintenanceChange::End { stay: false, why: why.map(str::to_owned) });
@@ -464,6 +473,50 @@ fn a_host_that_was_to_reboot_returns_after_its_next_boot_and_one_in_maintenance_
     assert_eq!(step(&leaving, before, true), OwnStep::Propose(MaintenanceChange::Gone));
     assert_eq!(step(&known(Stage::Out, Purpose::Reboot, false), before, true), OwnStep::EndSystem);
     assert_eq!(step(&known(Stage::Out, Purpose::Reboot, true), before, true), OwnStep::Wait, "it ends already");
+}
+
+/// Both hosts were switched off with their guests, and only host 2 has returned.
+fn after_power_failure() -> World {
+    let mut world = World::new();
+    let how = Leaving { purpose: Purpose::PowerOff, system_stops: true, ..HOW };
+    for host in [H1, H2] {
+        let change = MaintenanceChange::Begin { how, boot: Uuid::nil(), vms: BTreeMap::new() };
+        world.state.must(Command::Maintenance { host, change });
+    }
+    world.pass_often(5, 1);
+    assert_eq!((world.hosts_of(), world.state.stage_of(H1)), ([None; 4], Some(Stage::Out)));
+    world.online.remove(&H1);
+    world.state.must(Command::Maintenance { host: H2, change: MaintenanceChange::End { stay: false, why: None } });
+    world
+}
+
+#[test]
+fn protected_vms_start_on_whichever_host_returns_after_a_power_failure() {
+    let mut world = after_power_failure();
+    world.pass_often(2, 1);
+    assert_eq!(world.hosts_of(), [Some(H2), Some(H2), None, Some(H2)]);
+    assert_eq!(world.state.shut_down_for(vm_id(3)), Some(H1));
+}
+
+#[test]
+fn a_vm_starts_where_memory_is_short_only_if_its_own_host_does_not_return_with_the_power() {
+    let mut world = after_power_failure();
+    world.hosts.entry(H2).and_modify(|host| host.memory_mib = Some(100));
+    world.pass_often(5, 1);
+    assert_eq!(world.hosts_of()[1], None);
+    world.pass(10, true);
+    assert_eq!(world.hosts_of()[1], Some(H2));
+}
+
+#[test]
+fn a_vm_whose_only_disks_do_not_return_with_the_power_is_wanted_again_so_that_an_alert_names_it() {
+    let lost = AuthorityChange::ReplicaLost { disk: disk_id(2, 0), host: H2 };
+    let mut world = after_power_failure();
+    world.state.must(world.state.change(2, lost));
+    world.propose_after(1);
+    assert_eq!(world.state.vm(2).desired, Desired::Shutdown, "its host may still be booting");
+    world.propose_after(10);
+    assert_eq!(world.state.vm(2).desired, Desired::Running);
 }
 
 proptest! {

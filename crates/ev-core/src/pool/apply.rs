@@ -121,6 +121,7 @@ impl PoolState {
             Command::VmPlace { id, level, hosts } => self.place(unix_ms, id, level, hosts),
             Command::VmMove { id, to } => self.begin_move(id, Moving { to, way: MoveWay::Memory }),
             Command::VmMoveByRestart { id, to } => self.begin_move(id, Moving { to, way: MoveWay::Restart }),
+            Command::VmRelease { id, host, if_generation } => self.release_replicas(id, host, if_generation),
             Command::VmMoveEnd { id } => self.end_move(unix_ms, id),
             Command::VmAuthority { id, if_generation, change } => {
                 let outcome = self.change_authority(unix_ms, id, if_generation, &change)?;

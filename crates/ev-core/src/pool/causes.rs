@@ -133,6 +133,7 @@ impl Before<'_> {
             MaintenanceChange::Begin { .. } => Some(self.loss_of_all(*host)),
             MaintenanceChange::Leave { .. }
             | MaintenanceChange::EndGuest { .. }
+            | MaintenanceChange::Carried { .. }
             | MaintenanceChange::Gone
             | MaintenanceChange::End { .. }
             | MaintenanceChange::Settled { .. }

@@ -329,6 +329,12 @@ pub enum Command {
     VmMoveEnd {
         id: VmId,
     },
+    /// A host that the VM has left may delete its replicas, if the generation of the record is still `if_generation`.
+    VmRelease {
+        id: VmId,
+        host: HostId,
+        if_generation: Generation,
+    },
     /// Changes the authority record if its generation is still `if_generation`.
     VmAuthority {
         id: VmId,
@@ -423,7 +429,8 @@ impl Command {
             Self::Snapshot { change, .. } => change.needs(),
             Self::VmHardware { change, .. } => change.needs(),
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,
-            Self::Maintenance { .. } => FeatureLevel::MAINTENANCE,
+            Self::VmRelease { .. } => FeatureLevel::PROVED_DELETIONS,
+            Self::Maintenance { change, .. } => change.needs(),
             Self::MemberReturn { .. } => FeatureLevel::ISOLATION,
             Self::VmFirmwareDisk { .. } => FeatureLevel::FIRMWARE_DISKS,
             Self::StorageMark { .. } | Self::StorageSetBack { .. } => FeatureLevel::STORAGE_MARKS,
@@ -438,9 +445,7 @@ impl Command {
             Self::SecondFactor { .. } => FeatureLevel::SECOND_FACTORS,
             Self::SettingsSet { settings } => settings.needs(),
             Self::VmLabels { .. } => FeatureLevel::LABELS,
-            Self::UserSet { grants, .. } => {
-                grants.iter().map(Grant::needs).fold(FeatureLevel::USERS, FeatureLevel::max)
-            }
+            Self::UserSet { grants, .. } => grants_need(grants),
             Self::UserInvite { .. } | Self::UserRemove { .. } | Self::AuditMark { .. } => FeatureLevel::USERS,
             Self::UserPassword { .. } | Self::SessionUse { .. } | Self::SessionEnd { .. } => FeatureLevel::USERS,
             Self::LimitedTokenAdd { rights, .. } => rights.grant.needs().max(FeatureLevel::WEB),
@@ -483,6 +488,10 @@ impl Command {
             | Self::AlertClear { .. } => FeatureLevel::FIRST,
         }
     }
+}
+
+fn grants_need(grants: &[Grant]) -> FeatureLevel {
+    grants.iter().map(Grant::needs).fold(FeatureLevel::USERS, FeatureLevel::max)
 }
 
 /// The feature level for a member that joins with a request for a certificate, or with a key.

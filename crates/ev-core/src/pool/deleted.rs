@@ -6,8 +6,8 @@
 //!      └─────VmRestore──────┘
 //! ```
 //!
-//! A host removes a VM's files only if the pool state says that this VM was purged, or that this host's replica was taken
-//! away and enough others are good. Files of which the pool state knows nothing may be the last copy of a disk: a host that
+//! A host removes a VM's files only if the pool state says that this VM was purged, or that it has left this host and the pool
+//! master has released the replicas here. Files of which the pool state knows nothing may be the last copy of a disk: a host that
 //! joined another pool holds such files, and so does every host of a pool whose state was lost. They are put aside.
 
 use std::collections::BTreeSet;
@@ -20,8 +20,9 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use super::vms::VMS_MAX;
 use crate::authority::Power;
-use crate::ids::{HostId, PoolId, VmId};
-use crate::vm::{Desired, Level, Vm};
+use crate::features::FeatureLevel;
+use crate::ids::{Generation, HostId, PoolId, VmId};
+use crate::vm::{Desired, KeptReplicas, LeftBy, Level, Vm};
 
 /// Most deleted VMs whose disks are kept; one more is refused.
 pub const DELETED_MAX: usize = 1_000;
@@ -84,7 +85,8 @@ impl PoolState {
             return Disposal::PutAside(Stranger::EarlierMembership);
         }
         if let Some(vm) = self.vms.get(&vm) {
-            return if vm.hosts.contains(&me) || !has_enough_replicas(vm) || vm.keeps_removed_disk_on(me) {
+            let is_kept = vm.hosts.contains(&me) || vm.kept_on.contains_key(&me);
+            return if is_kept || !has_enough_replicas(vm) || vm.keeps_removed_disk_on(me) {
                 Disposal::Keep
             } else if self.snapshots_kept_on(me, vm.id).next().is_some() {
                 Disposal::KeepSnapshots
@@ -99,6 +101,32 @@ impl PoolState {
         } else {
             Disposal::PutAside(Stranger::UnknownVm)
         }
+    }
+
+    /// Whether people get their files and devices on host `me` back, although the host still keeps its own files of the VM.
+    #[must_use]
+    pub fn gives_back_early(&self, me: HostId, vm: VmId) -> bool {
+        let is_placed_elsewhere = |vm: &&Vm| vm.kept_on.get(&me).is_some_and(|kept| kept.why == LeftBy::Placement);
+        self.vms.get(&vm).filter(is_placed_elsewhere).is_some_and(has_enough_replicas)
+    }
+
+    /// A VM has other hosts. Those that it has left keep their replicas until [`Self::release_replicas`].
+    pub(super) fn keep_replicas(&self, old: &Vm, new: &mut Vm, kept: KeptReplicas) {
+        // All members must get the same state, and those of earlier releases keep no such list.
+        if self.features >= FeatureLevel::PROVED_DELETIONS {
+            new.kept_on.extend(old.hosts.iter().map(|host| (*host, kept)));
+            new.kept_on.retain(|host, _| !new.hosts.contains(host) && self.members.contains_key(host));
+        }
+    }
+
+    /// `seen`: the record under which another host has proved its replicas.
+    pub(super) fn release_replicas(&mut self, id: VmId, host: HostId, seen: Generation) -> Result<Outcome, Refusal> {
+        let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
+        if vm.authority.generation != seen {
+            return Err(Refusal::Superseded(vm.authority.clone()));
+        }
+        vm.kept_on.remove(&host);
+        Ok(Outcome::Done)
     }
 
     pub(super) fn delete_vm(&mut self, id: VmId, unix_ms: u64) -> Result<Outcome, Refusal> {

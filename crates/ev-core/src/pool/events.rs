@@ -63,9 +63,10 @@ fn kind_of_maintenance(change: &MaintenanceChange) -> Option<EventKind> {
         MaintenanceChange::Gone => Some(EventKind::HostOut),
         MaintenanceChange::End { why, .. } => Some(EventKind::HostReturns { why: why.clone() }),
         MaintenanceChange::Back => Some(EventKind::HostBack),
-        MaintenanceChange::Leave { .. } | MaintenanceChange::EndGuest { .. } | MaintenanceChange::Settled { .. } => {
-            None
-        }
+        MaintenanceChange::Leave { .. }
+        | MaintenanceChange::Carried { .. }
+        | MaintenanceChange::EndGuest { .. }
+        | MaintenanceChange::Settled { .. } => None,
     }
 }
 
@@ -218,6 +219,7 @@ impl PoolState {
             | Command::VmMove { .. }
             | Command::VmMoveByRestart { .. }
             | Command::VmMoveEnd { .. }
+            | Command::VmRelease { .. }
             | Command::StorageMark { .. }
             | Command::StorageSetBack { .. }
             | Command::Storages { .. }

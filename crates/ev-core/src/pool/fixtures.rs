@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use uuid::Uuid;
 
 use super::{
-    Command, CpuFacts, Member, MemberKind, MemoryTracking, Network, Outcome, PoolInfo, PoolState, Refusal, Stamped,
+    Command, CpuFacts, MaintenanceChange, Member, MemberKind, MemoryTracking, Network, Outcome, PoolInfo, PoolState,
+    Refusal, Stamped,
 };
 use crate::authority::{Authority, AuthorityChange};
 use crate::features::FeatureLevel;
@@ -62,6 +63,12 @@ pub(crate) fn upgraded(mut state: PoolState) -> PoolState {
     state
 }
 
+/// The same with a member that keeps the pool at feature level 8.
+pub(crate) fn at_level_8(mut state: PoolState) -> PoolState {
+    state.features = FeatureLevel(8);
+    state
+}
+
 /// A configuration with one disk and one NIC.
 pub(crate) fn config(number: u8) -> VmConfig {
     VmConfig {
@@ -90,6 +97,12 @@ impl PoolState {
     pub(crate) fn must(&mut self, command: Command) {
         let outcome = self.run(command.clone());
         assert!(!matches!(outcome, Outcome::Refused(_)), "{command:?}: {outcome:?}");
+    }
+
+    /// The other hosts have shown that they run the guests of a host that leaves.
+    pub(crate) fn carry_guests_of(&mut self, host: HostId) {
+        let guests = self.not_carried(host).map(|(vm, since)| (vm.id, since)).collect();
+        self.must(Command::Maintenance { host, change: MaintenanceChange::Carried { guests } });
     }
 
     /// Applies what must be refused, and must then change nothing.

@@ -114,6 +114,13 @@ pub enum HardwareNews {
     CpuModel { model: String },
 }
 
+/// When a command is applied, and at which feature level.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Applied {
+    pub(super) unix_ms: u64,
+    pub(super) features: FeatureLevel,
+}
+
 impl PoolState {
     pub(super) fn change_hardware(
         &mut self,
@@ -123,6 +130,7 @@ impl PoolState {
     ) -> Result<Outcome, Refusal> {
         // While a snapshot is restored, the hosts need the VM's present disks and its present record.
         self.vm_mut(id)?.check_not_reverting()?;
+        let at = Applied { unix_ms, features: self.features_at(unix_ms) };
         match change {
             HardwareChange::AddDisk { disk, good } => self.add_disk(id, disk, good)?,
             HardwareChange::RestoreDisk { disk } => {
@@ -134,7 +142,7 @@ impl PoolState {
             HardwareChange::AddNic { nic } => self.add_nic(id, nic)?,
             HardwareChange::Plugged { device, since } => plugged(self.vm_mut(id)?, device, since),
             HardwareChange::Remove { device, released } => {
-                remove(self.vm_mut(id)?, device, released, unix_ms)?;
+                remove(self.vm_mut(id)?, device, released, at)?;
                 if let Device::Disk(disk) = device {
                     self.compared.remove(&disk);
                 }
@@ -147,7 +155,7 @@ impl PoolState {
                 let is_used = vm.authority.power != Power::Off;
                 match vm.config.presence_mut(device).filter(|presence| is_used && presence.is_now()) {
                     Some(presence) => *presence = Presence::UntilNextStart,
-                    None => remove(vm, device, None, unix_ms)?,
+                    None => remove(vm, device, None, at)?,
                 }
             }
             HardwareChange::PurgeDisk { disk } => {
@@ -321,7 +329,7 @@ fn plugged(vm: &mut Vm, device: Device, since: Generation) {
     }
 }
 
-fn remove(vm: &mut Vm, device: Device, released: Option<Generation>, unix_ms: u64) -> Result<(), Refusal> {
+fn remove(vm: &mut Vm, device: Device, released: Option<Generation>, at: Applied) -> Result<(), Refusal> {
     let Some(presence) = vm.config.presence_of(device) else { return Ok(()) };
     let is_free = match vm.authority.power {
         Power::Off => true,
@@ -330,11 +338,11 @@ fn remove(vm: &mut Vm, device: Device, released: Option<Generation>, unix_ms: u6
     if !is_free {
         return Err(Refusal::DeviceInUse(vm.name.clone()));
     }
-    take_out(vm, device, unix_ms);
+    take_out(vm, device, at);
     Ok(())
 }
 
-fn take_out(vm: &mut Vm, device: Device, unix_ms: u64) {
+fn take_out(vm: &mut Vm, device: Device, Applied { unix_ms, features }: Applied) {
     match device {
         Device::Nic(mac) => {
             vm.config.nics.retain(|nic| nic.mac != mac);
@@ -343,6 +351,7 @@ fn take_out(vm: &mut Vm, device: Device, unix_ms: u64) {
         Device::Disk(id) => {
             let Some(index) = vm.config.disks.iter().position(|disk| disk.id == id) else { return };
             let disk = vm.config.disks.remove(index);
+            let is_only_copy = features >= FeatureLevel::PROVED_DELETIONS && vm.has_only_copy_of(&disk);
             // A person gets a file or device back at once and can change it. So it no longer counts as a replica.
             let is_given = |host: &HostId| disk.given().any(|(given, _)| given == *host);
             let mut good = vm.authority.good.get(&id).cloned().unwrap_or_default();
@@ -353,7 +362,7 @@ fn take_out(vm: &mut Vm, device: Device, unix_ms: u64) {
             }
             // Any other replica is kept, because the person's drive or its host can be lost.
             let is_purged = vm.hosts.iter().all(is_given);
-            vm.removed_disks.push(RemovedDisk { disk, unix_ms, good, is_purged });
+            vm.removed_disks.push(RemovedDisk { disk, unix_ms, good, is_purged, is_only_copy });
             vm.authority = authority::with_other_devices(vm, |replicas| {
                 replicas.remove(&id);
             });
@@ -390,7 +399,7 @@ fn take_size(vm: &mut Vm) {
 
 /// Applies all changes that wait for the VM's start. Returns the disks that were removed. `keeps_disks`: the disks are
 /// removed only at the start after this one.
-pub(super) fn at_start(vm: &mut Vm, unix_ms: u64, keeps_disks: bool) -> Vec<DiskId> {
+pub(super) fn at_start(vm: &mut Vm, at: Applied, keeps_disks: bool) -> Vec<DiskId> {
     vm.config.boot = vm.boot_of_next_start();
     vm.next_boot = None;
     if let Some(devices) = vm.next_devices.take() {
@@ -404,7 +413,7 @@ pub(super) fn at_start(vm: &mut Vm, unix_ms: u64, keeps_disks: bool) -> Vec<Disk
     let leaving = vm.config.disks.iter().filter(|disk| leaves(disk.presence) && !keeps_disks);
     let disks: Vec<DiskId> = leaving.map(|disk| disk.id).collect();
     for disk in &disks {
-        take_out_at_start(vm, *disk, unix_ms);
+        take_out_at_start(vm, *disk, at);
     }
     vm.config.nics.retain(|nic| !leaves(nic.presence));
     for disk in vm.config.disks.iter_mut().filter(|disk| !leaves(disk.presence)) {
@@ -417,9 +426,9 @@ pub(super) fn at_start(vm: &mut Vm, unix_ms: u64, keeps_disks: bool) -> Vec<Disk
 }
 
 /// Removes a disk during a start. The record keeps its generation, because the generation identifies the start.
-fn take_out_at_start(vm: &mut Vm, disk: DiskId, unix_ms: u64) {
+fn take_out_at_start(vm: &mut Vm, disk: DiskId, at: Applied) {
     let generation = vm.authority.generation;
-    take_out(vm, Device::Disk(disk), unix_ms);
+    take_out(vm, Device::Disk(disk), at);
     vm.authority.generation = generation;
 }
 

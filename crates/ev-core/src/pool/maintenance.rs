@@ -5,7 +5,8 @@
 //!                           └──────── End: stopped by a person or an obstacle ──►┘
 //! ```
 //!
-//! - *leaving*: the host gets no new VMs. The pool master has its VMs moved or shut down (`crate::maintenance`).
+//! - *leaving*: the host gets no new VMs. The pool master has its VMs moved or shut down (`crate::maintenance`). The host keeps
+//!   its replicas in use until the other hosts have shown that they run their guests.
 //! - *out of service*: no VM runs there, and none waits for its replicas. The machine can be switched off.
 //! - *returning*: its replicas are brought up to date. VMs that were shut down for it start again, and those that were moved away go back.
 
@@ -23,7 +24,7 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::authority::{AuthorityChange, Power};
 use crate::features::FeatureLevel;
-use crate::ids::{HostId, VmId};
+use crate::ids::{Generation, HostId, VmId};
 use crate::vm::{Desired, Level, Vm};
 
 /// A host that is not in service.
@@ -39,6 +40,9 @@ pub struct Maintenance {
     pub job: u64,
     /// How each VM leaves this host. When the host returns, this map lists only the VMs that must still move back or start again.
     pub vms: BTreeMap<VmId, Exit>,
+    /// The VMs of [`PoolState::not_carried`] for which the host waits no longer.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub carried: BTreeMap<VmId, Generation>,
 }
 
 /// See the diagram of this module.
@@ -109,7 +113,7 @@ pub enum Exit {
     Moves { to: HostId },
     /// Its guest shuts down here, and starts there. To go back would be another restart, so it stays there.
     Restarts { to: HostId },
-    /// The VM shuts down, and starts again when its host is back.
+    /// The VM shuts down. It starts again when its host is back, or when another one of its hosts can run it.
     ShutsDown,
 }
 
@@ -131,6 +135,10 @@ pub enum MaintenanceChange {
         vm: VmId,
         by_force: bool,
     },
+    /// The host waits no longer for these VMs of [`PoolState::not_carried`].
+    Carried {
+        guests: BTreeMap<VmId, Generation>,
+    },
     /// The host's Availability Managers have ended.
     Gone,
     /// `why`: the obstacle that keeps the host.
@@ -143,6 +151,13 @@ pub enum MaintenanceChange {
         vm: VmId,
     },
     Back,
+}
+
+impl MaintenanceChange {
+    /// The feature level that a member needs to apply this change.
+    pub(super) fn needs(&self) -> FeatureLevel {
+        if matches!(self, Self::Carried { .. }) { FeatureLevel::CARRIED_VMS } else { FeatureLevel::MAINTENANCE }
+    }
 }
 
 /// Whether a running VM would end or wait if this host went away.
@@ -208,7 +223,26 @@ impl PoolState {
         let Some(own) = self.maintenance.get(&host).filter(|own| own.stage == Stage::Leaving) else { return false };
         let is_needed = |host: HostId| self.vms.values().any(|vm| needs_host(vm, host));
         let mut with_it = self.maintenance.iter().filter(|(_, other)| own.ends_for_good() && other.ends_for_good());
-        !is_needed(host) && !with_it.any(|(other, _)| is_needed(*other)) && self.restoring_job(host).is_none()
+        let is_free = !is_needed(host) && self.not_carried(host).next().is_none();
+        is_free && !with_it.any(|(other, _)| is_needed(*other)) && self.restoring_job(host).is_none()
+    }
+
+    /// The VMs for which a leaving host still waits, each with the record of its guest's start:
+    /// - guests that no other host has shown to run. They count if this host could take them over, or if it is switched off,
+    ///   because the other host may be the next one;
+    /// - VMs that were shut down for a host, and whose last writes are on one host only. These have [`Generation::NONE`].
+    pub fn not_carried(&self, host: HostId) -> impl Iterator<Item = (&Vm, Generation)> {
+        // Members of earlier releases wait for no such proof.
+        let own = self.maintenance.get(&host).filter(|_| self.features >= FeatureLevel::CARRIED_VMS);
+        self.vms_on(host).filter_map(move |vm| {
+            let is_in_sync = || vm.hosts.iter().all(|host| vm.authority.holds_all_good(*host));
+            let since = match vm.authority.power {
+                Power::On { since } if vm.authority.holds_all_good(host) || own?.ends_for_good() => since,
+                Power::Off if self.shut_down_for(vm.id).is_some() && !is_in_sync() => Generation::NONE,
+                Power::On { .. } | Power::Off => return None,
+            };
+            (own?.carried.get(&vm.id) != Some(&since)).then_some((vm, since))
+        })
     }
 
     /// Whether a host runs no Availability Managers, so that no VM waits for them when the host goes down.
@@ -229,6 +263,12 @@ impl PoolState {
         }
         match change {
             MaintenanceChange::Begin { how, boot, vms } => self.begin_maintenance(unix_ms, by, host, (how, boot, vms)),
+            MaintenanceChange::Carried { guests } => {
+                if let Some(known) = self.maintenance.get_mut(&host).filter(|known| known.stage == Stage::Leaving) {
+                    known.carried.extend(guests);
+                }
+                Ok(Outcome::Done)
+            }
             MaintenanceChange::Gone => self.host_gone(unix_ms, host),
             MaintenanceChange::End { stay, why } => self.end_maintenance(unix_ms, host, stay, why),
             MaintenanceChange::Leave { vm, exit } => {
@@ -281,7 +321,8 @@ impl PoolState {
         // VMs that were still to go back to it are not forgotten.
         let mut all = self.maintenance.remove(&host).map(|before| before.vms).unwrap_or_default();
         all.extend(vms);
-        self.maintenance.insert(host, Maintenance { stage, since_unix_ms: unix_ms, how, boot, job, vms: all });
+        let carried = BTreeMap::new();
+        self.maintenance.insert(host, Maintenance { stage, since_unix_ms: unix_ms, how, boot, job, vms: all, carried });
         Ok(Outcome::Job(job))
     }
 
@@ -306,7 +347,10 @@ impl PoolState {
         }
         // No guest waits for a replica that is about to go. VMs that are off keep both replicas, so that either host can start them.
         for vm in self.vms.values_mut().filter(|vm| vm.authority.power != Power::Off && vm.hosts.contains(&host)) {
-            if let Some(record) = without_replicas_on(vm, host) {
+            if self.features >= FeatureLevel::CARRIED_VMS {
+                // Only the active host asks for a record without them. If it is dead, they may be all that is left.
+                vm.host_out = Some(host);
+            } else if let Some(record) = without_replicas_on(vm, host) {
                 vm.authority = record;
             }
         }
@@ -335,12 +379,29 @@ impl PoolState {
         if before != Stage::Returning {
             (known.stage, known.since_unix_ms) = (Stage::Returning, unix_ms);
         }
-        vms.iter().filter(|(_, exit)| **exit == Exit::ShutsDown).for_each(|(vm, _)| self.start_again(*vm));
+        self.resume_without_maintenance(host, &vms);
         if before == Stage::Leaving {
             let text = why.unwrap_or_else(|| format!("somebody has put {name} back into service"));
             self.end_job(job, JobEnd { unix_ms, is_done: false, text, replaced_by: None });
         }
         Ok(Outcome::Done)
+    }
+
+    /// The host is no longer out of service, so the VMs that were shut down for it are to run again.
+    fn resume_without_maintenance(&mut self, host: HostId, vms: &BTreeMap<VmId, Exit>) {
+        vms.iter().filter(|(_, exit)| **exit == Exit::ShutsDown).for_each(|(vm, _)| self.start_again(*vm));
+        let deleted = self.deleted.values_mut().map(|deleted| &mut deleted.vm);
+        for vm in self.vms.values_mut().chain(deleted) {
+            vm.host_out.take_if(|out| *out == host);
+        }
+    }
+
+    /// A host has left the pool, so no VM waits for its return.
+    pub(super) fn forget_maintenance(&mut self, host: HostId) {
+        // All members must get the same state, and those of earlier releases start no VM here.
+        if let Some(known) = self.maintenance.remove(&host).filter(|_| self.features >= FeatureLevel::CARRIED_VMS) {
+            self.resume_without_maintenance(host, &known.vms);
+        }
     }
 
     /// A VM that was shut down for its host is to run again.
@@ -395,15 +456,15 @@ impl PoolState {
 
     /// The pool has no other hosts any more that the maintenance of one would be coordinated with.
     pub(super) fn end_all_maintenance(&mut self) {
-        for known in std::mem::take(&mut self.maintenance).into_values() {
-            known.vms.iter().filter(|(_, exit)| **exit == Exit::ShutsDown).for_each(|(vm, _)| self.start_again(*vm));
+        for (host, known) in std::mem::take(&mut self.maintenance) {
+            self.resume_without_maintenance(host, &known.vms);
         }
     }
 }
 
 impl Maintenance {
     /// Its system ends, and does not come back by itself.
-    fn ends_for_good(&self) -> bool {
+    pub(crate) fn ends_for_good(&self) -> bool {
         self.stage == Stage::Leaving && self.how.system_stops && self.how.purpose == Purpose::PowerOff
     }
 }

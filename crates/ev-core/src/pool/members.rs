@@ -218,7 +218,10 @@ impl PoolState {
         self.supports.remove(&id);
         self.storage_marks.remove(&id);
         self.forget_folders(|host, _| host == id);
-        self.maintenance.remove(&id);
+        self.forget_maintenance(id);
+        for vm in self.vms.values_mut() {
+            vm.kept_on.remove(&id);
+        }
         self.tells.remove(&id);
         self.audit_marks.remove(&id);
     }

@@ -20,8 +20,9 @@ use super::command::Outcome;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::authority::Power;
+use crate::features::FeatureLevel;
 use crate::ids::{HostId, VmId};
-use crate::vm::{Level, MoveWay, MovedFrom, Moving, Vm};
+use crate::vm::{KeptReplicas, LeftBy, Level, MoveWay, MovedFrom, Moving, Vm};
 
 const MILLIS_PER_SECOND: u64 = 1_000;
 
@@ -48,6 +49,7 @@ impl PoolState {
             Level::Unprotected => {
                 new.hosts.insert(moving.to);
                 new.moved_from = None;
+                new.kept_on.remove(&moving.to);
             }
             Level::Restart | Level::Component | Level::System if !vm.hosts.contains(&moving.to) => {
                 return Err(Refusal::NotAHostOfTheVm);
@@ -69,8 +71,11 @@ impl PoolState {
         if vm.level == Level::Unprotected {
             let home = vm.home_after_move().ok_or(Refusal::NoGoodReplicaLeft)?;
             let old = vm.hosts.iter().copied().find(|host| *host != home);
-            new.moved_from = old.filter(|_| home == moving.to).map(|host| MovedFrom { host, unix_ms });
+            let is_kept_by_clock = home == moving.to && self.features < FeatureLevel::PROVED_DELETIONS;
+            new.moved_from = old.filter(|_| is_kept_by_clock).map(|host| MovedFrom { host, unix_ms });
             new.hosts = BTreeSet::from([home]);
+            let why = if home == moving.to { LeftBy::Move } else { LeftBy::CancelledMove };
+            self.keep_replicas(vm, &mut new, KeptReplicas { unix_ms, why });
         }
         new.authority = authority::placed(vm, &new)?;
         new.place_removed_disks();
@@ -79,7 +84,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    /// Whether a host still keeps the disks of a VM that has moved away from it.
+    /// Whether a host still keeps the disks of a VM that has moved away from it, in a pool below feature level 9.
     #[must_use]
     pub fn keeps_after_move(&self, host: HostId, vm: VmId, unix_ms: u64) -> bool {
         let kept_ms = self.settings.deleted_kept_s.saturating_mul(MILLIS_PER_SECOND);

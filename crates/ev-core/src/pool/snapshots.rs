@@ -11,9 +11,10 @@
 //! - A snapshot is in the pool state before any host is asked for it. So a host has no copy that nobody knows.
 //! - A copy is valid only after its host has reported it complete and that is committed.
 //! - A snapshot without any copy is gone. Hosts that can have files of it, complete or not, are named until they say that they have none.
-//! - Only a person deletes a snapshot that somebody has asked for. A host that the VM leaves keeps its copy if it is the last one.
-//! - While the disks go back to a snapshot, the VM can't start, and its authority record stays as it is. If all copies
-//!   of the snapshot are lost, a person can end the return to it.
+//! - Only a person deletes a snapshot that somebody has asked for. A host that the VM leaves keeps its copy until the pool
+//!   master releases it.
+//! - While the disks go back to a snapshot, the VM can't start, and its authority record stays as it is. If that fails, a person
+//!   can send the disks back to another snapshot, or end the return if no disk was changed.
 //! - While no host has completed a snapshot, the VM keeps the disks that are being copied for it.
 
 use std::collections::BTreeSet;
@@ -107,6 +108,11 @@ pub enum SnapshotChange {
         why: String,
     },
     Delete,
+    /// A host that the VM has left may delete its copy, because `proved_on` has just reported its own.
+    Release {
+        host: HostId,
+        proved_on: HostId,
+    },
     /// The VM's disks are about to get the snapshot's content. `off_at` is the record under which their present state was kept. Under another record, a
     /// guest may have written since.
     Revert {
@@ -129,6 +135,7 @@ impl SnapshotChange {
     /// The feature level that a member needs to apply this change.
     pub(super) fn needs(&self) -> FeatureLevel {
         match self {
+            Self::Release { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::EndRevert { .. } => FeatureLevel::ENDED_REVERTS,
             Self::Begin { .. }
             | Self::Taken { .. }
@@ -245,6 +252,7 @@ impl PoolState {
                 self.add_snapshot_event(unix_ms, id, |name| EventKind::SnapshotDeleted { name });
                 self.snapshots.get_mut(&id).ok_or(Refusal::NoSuchSnapshot)?.standing = SnapshotStanding::Deleted;
             }
+            SnapshotChange::Release { host, proved_on } => self.release_snapshot(id, host, proved_on)?,
             SnapshotChange::Revert { off_at } => self.begin_snapshot_revert(id, off_at)?,
             SnapshotChange::Reverted { hosts, at } => {
                 self.end_snapshot_revert(id, &hosts, at)?;
@@ -293,8 +301,20 @@ impl PoolState {
         let vm = self.vms.get(&snapshot.vm).filter(|vm| vm.hosts.contains(&host)).ok_or(Refusal::NotAHostOfTheVm)?;
         snapshot.unfinished.remove(&host);
         snapshot.hosts.insert(host);
-        // A host that the VM has left kept its copy only because no other host had one.
-        snapshot.hosts.retain(|host| vm.hosts.contains(host));
+        // All members must get the same state, and those of earlier releases give up the copy on a host that the VM has left.
+        if self.features < FeatureLevel::PROVED_DELETIONS {
+            snapshot.hosts.retain(|host| vm.hosts.contains(host));
+        }
+        Ok(())
+    }
+
+    fn release_snapshot(&mut self, id: SnapshotId, host: HostId, proved_on: HostId) -> Result<(), Refusal> {
+        let snapshot = self.snapshots.get_mut(&id).ok_or(Refusal::NoSuchSnapshot)?;
+        let vm = self.vms.get(&snapshot.vm).ok_or(Refusal::NoSuchVm)?;
+        if vm.hosts.contains(&host) || !vm.hosts.contains(&proved_on) || !snapshot.hosts.contains(&proved_on) {
+            return Err(Refusal::SnapshotDisturbed);
+        }
+        snapshot.hosts.remove(&host);
         Ok(())
     }
 
@@ -336,7 +356,8 @@ impl PoolState {
             return Err(Refusal::SnapshotIncomplete);
         }
         // While its disks go back, it can't start. So it can be asked to run again meanwhile, for example because its host is back in service.
-        let stays_off = vm.reverting == Some(id) || vm.desired.is_off();
+        let can_change = self.features >= FeatureLevel::CHANGED_REVERTS;
+        let stays_off = vm.reverting.is_some_and(|other| other == id || can_change) || vm.desired.is_off();
         if vm.authority.power != Power::Off || !stays_off {
             return Err(Refusal::VmRuns(vm.name.clone()));
         }
@@ -346,12 +367,24 @@ impl PoolState {
         if snapshot.hosts.is_disjoint(&vm.hosts) {
             return Err(Refusal::SnapshotElsewhere(vm.name.clone()));
         }
-        // Otherwise the hosts could get the content of different snapshots. One that is lost meanwhile can't be finished.
-        let other = vm.reverting.filter(|other| *other != id).and_then(|other| self.snapshots.get(&other));
-        if other.is_some_and(Snapshot::is_complete) {
+        // A job that is still open would begin its own return again. Members of earlier releases wait until the other snapshot is lost.
+        let is_under_way = |other: &SnapshotId| {
+            if can_change {
+                self.job_of_revert(*other).is_some()
+            } else {
+                self.snapshots.get(other).is_some_and(Snapshot::is_complete)
+            }
+        };
+        if vm.reverting.is_some_and(|other| other != id && is_under_way(&other)) {
             return Err(Refusal::Reverting(vm.name.clone()));
         }
         Ok(vm)
+    }
+
+    /// The open job that sends disks back to this snapshot.
+    fn job_of_revert(&self, id: SnapshotId) -> Option<u64> {
+        let returns = |kind: &JobKind| matches!(kind, JobKind::RevertToSnapshot { snapshot, .. } if *snapshot == id);
+        self.open_jobs().find(|(_, job)| returns(&job.kind)).map(|(number, _)| number)
     }
 
     fn begin_snapshot_revert(&mut self, id: SnapshotId, off_at: Generation) -> Result<(), Refusal> {
@@ -392,8 +425,7 @@ impl PoolState {
         at: Generation,
     ) -> Result<(), Refusal> {
         // A job that is still open would begin the return again.
-        let returns = |kind: &JobKind| matches!(kind, JobKind::RevertToSnapshot { snapshot, .. } if *snapshot == id);
-        if let Some((job, _)) = self.open_jobs().find(|(_, job)| returns(&job.kind)) {
+        if let Some(job) = self.job_of_revert(id) {
             return Err(Refusal::SnapshotInUse(job));
         }
         let host_name = self.member_name(host);
@@ -415,11 +447,13 @@ impl PoolState {
         Ok(())
     }
 
-    /// A VM has other hosts now. A host that it has left keeps a copy only if no host of the VM has one, and completes none.
+    /// A VM has other hosts now. A host that it has left completes no copy. Below feature level 9, that host keeps a copy
+    /// only if no host of the VM has one.
     pub(super) fn place_snapshots(&mut self, unix_ms: u64, vm: VmId, hosts: &BTreeSet<HostId>) {
         let mut lost = Vec::new();
+        let awaits_proof = self.features >= FeatureLevel::PROVED_DELETIONS;
         for (id, snapshot) in self.snapshots.iter_mut().filter(|(_, snapshot)| snapshot.vm == vm) {
-            if snapshot.standing != SnapshotStanding::Taken || !snapshot.hosts.is_disjoint(hosts) {
+            if snapshot.standing != SnapshotStanding::Taken || !(awaits_proof || snapshot.hosts.is_disjoint(hosts)) {
                 snapshot.hosts.retain(|host| hosts.contains(host));
             }
             let left = snapshot.unfinished.difference(hosts).next().copied();

@@ -8,7 +8,7 @@ use super::author::Author;
 use super::authority;
 use super::command::Outcome;
 use super::event_kind::EventKind;
-use super::hardware;
+use super::hardware::{self, Applied};
 use super::jobs::JobKind;
 use super::labels::check_labels;
 use super::names::check_name;
@@ -17,8 +17,8 @@ use super::state::PoolState;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
 use crate::ids::{DiskId, Generation, HostId, VmId};
 use crate::vm::{
-    Boot, DISKS_MAX, Desired, Devices, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, Level, NICS_MAX, SECTOR_BYTES, Vm,
-    VmConfig,
+    Boot, DISKS_MAX, Desired, Devices, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, KeptReplicas, LeftBy, Level,
+    NICS_MAX, SECTOR_BYTES, Vm, VmConfig,
 };
 
 /// Most VMs of a pool; one more is refused. Each has a TCP port for its AMs.
@@ -97,6 +97,8 @@ impl PoolState {
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,
+            kept_on: BTreeMap::new(),
+            host_out: None,
             labels: BTreeSet::new(),
             authority,
         };
@@ -263,6 +265,7 @@ impl PoolState {
         // A move ends with it: the VM may have left the hosts between which it moved.
         let mut new = Vm { level, hosts, moving: None, moved_from: None, ..vm.clone() };
         new.authority = authority::placed(vm, &new)?;
+        self.keep_replicas(vm, &mut new, KeptReplicas { unix_ms, why: LeftBy::Placement });
         new.place_removed_disks();
         self.place_snapshots(unix_ms, id, &new.hosts);
         self.vms.insert(id, new);
@@ -278,6 +281,7 @@ impl PoolState {
     ) -> Result<Outcome, Refusal> {
         self.check_relied_on(change)?;
         let fills_snapshot = self.check_snapshots_saved(id).is_err();
+        let at = Applied { unix_ms, features: self.features_at(unix_ms) };
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
         if vm.authority.generation != seen {
             return Err(Refusal::Superseded(vm.authority.clone()));
@@ -287,7 +291,7 @@ impl PoolState {
         match change {
             AuthorityChange::Start { .. } => {
                 vm.desired = Desired::Running;
-                for disk in hardware::at_start(vm, unix_ms, fills_snapshot) {
+                for disk in hardware::at_start(vm, at, fills_snapshot) {
                     self.compared.remove(&disk);
                 }
                 // An Availability Manager that was started before an upgrade knows no ports, and its guest could not move to a host that gives it

@@ -160,6 +160,9 @@ pub struct RemovedDisk {
     /// The hosts delete its files.
     #[serde(default)]
     pub is_purged: bool,
+    /// A person's file or device lacks writes that only these replicas have. So only a person can purge them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_only_copy: bool,
 }
 
 /// A disk or NIC of a VM.
@@ -263,6 +266,21 @@ impl VmConfig {
 }
 
 impl Vm {
+    /// A person's file or device that is or was a replica of this disk, and lacks writes.
+    #[must_use]
+    pub fn outdated_given<'a>(&self, disk: &'a DiskConfig) -> Option<(HostId, &'a GivenReplica)> {
+        let good = self.authority.good.get(&disk.id)?;
+        let was_used = |host: &HostId| self.hosts.contains(host) || disk.source() == Some(*host);
+        disk.given().find(|(host, _)| was_used(host) && !good.contains(host))
+    }
+
+    /// Whether a person gets a file or device of this disk back, and the newest data is in none of them.
+    #[must_use]
+    pub fn has_only_copy_of(&self, disk: &DiskConfig) -> bool {
+        let has_newest = self.authority.good.get(&disk.id).is_some_and(|good| disk.newest_given(good).is_some());
+        self.outdated_given(disk).is_some() && !has_newest
+    }
+
     /// Where a disk goes that is added now. Removed disks keep their places until they are purged. `None`: there is no place left.
     #[must_use]
     pub fn place_for_disk(&self) -> Option<(usize, Bus)> {
@@ -325,7 +343,13 @@ mod tests {
         assert_eq!(vm.config.place_for_nic(), Some((1, Bus::Bridge)));
 
         let disk = DiskConfig::new(0, DiskId(Uuid::from_u128(1)), 512);
-        vm.removed_disks.push(RemovedDisk { disk, unix_ms: 0, good: BTreeSet::new(), is_purged: false });
+        vm.removed_disks.push(RemovedDisk {
+            disk,
+            unix_ms: 0,
+            good: BTreeSet::new(),
+            is_only_copy: false,
+            is_purged: false,
+        });
         assert_eq!(vm.place_for_disk(), Some((2, Bus::Root)), "the files of the removed disk are still there");
         vm.removed_disks[0].is_purged = true;
         assert_eq!(vm.place_for_disk(), Some((0, Bus::Root)));

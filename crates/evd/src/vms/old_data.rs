@@ -12,7 +12,7 @@ use ev_core::ids::VmId;
 use ev_core::pool::{Disposal, PoolState};
 
 use super::vm::Work;
-use super::{files, process};
+use super::{files, process, replaced};
 
 /// Pause after the first failed attempt. Each further failure doubles it, up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_secs(5);
@@ -59,7 +59,8 @@ impl Work {
     pub(super) async fn restore_old_data(&mut self, state: &PoolState) -> bool {
         let (app, host) = (&self.shared.app, self.shared.member.host);
         let folder = app.vm_state(self.id);
-        if self.old_data.is_done || self.disposal(state, &folder) == Disposal::Keep {
+        let is_kept = self.disposal(state, &folder) == Disposal::Keep;
+        if self.old_data.is_done || (is_kept && !state.gives_back_early(host, self.id)) {
             return true;
         }
         let config = files::last_config(&folder);
@@ -78,6 +79,12 @@ impl Work {
                 app.missing_drives.known().insert(self.id, why);
                 return false;
             }
+        }
+        if let Some(config) = config.as_ref().filter(|_| is_kept)
+            && let Err(error) = tokio::task::block_in_place(|| replaced::forget_given(&folder, config))
+        {
+            tracing::warn!(vm = %self.id, %error, "cannot put aside the metadata of a person's disk; will retry");
+            return false;
         }
         self.old_data.is_done = config.is_some();
         app.missing_drives.known().remove(&self.id);

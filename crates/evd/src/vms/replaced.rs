@@ -27,6 +27,15 @@ pub fn put_metadata_aside(folder: &Path, new: &AmConfig) -> io::Result<()> {
     Ok(())
 }
 
+/// Puts aside the metadata of all files and devices that people get back. They can change them from now on.
+///
+/// # Errors
+/// The storage fails.
+pub fn forget_given(folder: &Path, config: &AmConfig) -> io::Result<()> {
+    let mut given = config.vm.config.all_disks().filter(|(_, disk)| disk.given().any(|(on, _)| on == config.host));
+    given.try_for_each(|(place, _)| forget_device(folder, place))
+}
+
 /// The undo file has old data of the earlier drive, which must never be written to the new one.
 fn forget_device(folder: &Path, place: usize) -> io::Result<()> {
     durable::put_aside(&files::replica(folder, place).with_added_extension("undo"))?;

@@ -2,7 +2,7 @@
 
 use super::{Action, EndCause, Gate, Guest, Keeper, POWER_DOWN_REPEAT, PROPOSAL_TIMEOUT, Role, Wish};
 use crate::authority::{AuthorityChange, Origin};
-use crate::ids::Generation;
+use crate::ids::{Generation, HostId};
 use crate::time::Instant;
 
 impl Keeper {
@@ -182,10 +182,18 @@ impl Keeper {
         // A guest that has ended holds nothing back: the standby is kept, because its disks may be the only ones that work.
         let mut wishes = self.wishes.keys().copied();
         let first = wishes.find(|wish| lives || !matches!(wish, Wish::StandbyLost(_)));
-        let Some(wish) = self.wish_of_heir().filter(|_| !ending).or(first) else { return };
+        let first = self.wish_of_heir().filter(|_| !ending).or(first);
+        let Some(wish) = first.or_else(|| self.wish_without_host_out()) else { return };
         let change = self.change_wished(wish);
         self.proposal = Some((record.generation, now));
         out.push(Action::Propose { seen: record.generation, change });
+    }
+
+    /// A host that is out of service will not answer, so a running guest need not wait for it.
+    fn wish_without_host_out(&self) -> Option<Wish> {
+        let runs = matches!(self.guest, Guest::Running { since } if self.ordered_since() == Some(since));
+        let counts = |host: &HostId| self.vm.authority.good.values().any(|good| good.contains(host));
+        self.vm.host_out.filter(|host| runs && !self.lacks_disks() && counts(host)).map(Wish::StandbyLost)
     }
 
     fn lacks_disks(&self) -> bool {

@@ -286,3 +286,16 @@ fn a_record_without_the_vms_settings_is_obeyed_like_one_with_them() {
     assert!(!guests(actions).is_empty(), "another host runs the guest now");
     assert_eq!(alone.keeper.vm(), whole.keeper.vm());
 }
+
+#[test]
+fn the_replicas_on_a_host_that_is_out_of_service_are_given_up_when_the_guest_runs() {
+    let mut bench = Bench::ordered();
+    bench.state.vms.get_mut(&vm_id(1)).unwrap().host_out = Some(H2);
+    bench.tell(0);
+    assert_eq!(guests(bench.lease(0)), [Action::Start { since: bench.since() }]);
+    let change = AuthorityChange::StandbyLost { host: H2 };
+    let asked = Action::Propose { seen: bench.since(), change: change.clone() };
+    assert_eq!(guests(bench.at(100, Event::Started)), [asked]);
+    bench.state.must(bench.state.change(1, change));
+    assert_eq!(guests(bench.tell(200)), []);
+}

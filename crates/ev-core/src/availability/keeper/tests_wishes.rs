@@ -48,6 +48,8 @@ fn vm(generation: u64, good: &[HostId]) -> Vm {
         removed_disks: Vec::new(),
         moving: None,
         moved_from: None,
+        kept_on: [].into(),
+        host_out: None,
         labels: BTreeSet::new(),
         authority: Authority {
             generation: Generation(generation),

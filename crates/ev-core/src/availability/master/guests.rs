@@ -8,7 +8,7 @@ use super::hosts::HostView;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, VmId};
 use crate::pool::{Command, PoolState, Stage};
-use crate::report::{EndCause, GuestState, ReplicaState};
+use crate::report::{EndCause, GuestState};
 use crate::time::Instant;
 use crate::vm::{Desired, Level, Vm};
 
@@ -98,10 +98,8 @@ impl Master {
     /// A start would then make that disk the only good replica, so the other host is waited for, also while it is down.
     pub(super) fn has_newest_disks(&self, vm: &Vm, host: HostId) -> bool {
         let holds_all = |host: HostId| vm.hosts.contains(&host) && vm.authority.holds_all_good(host);
-        let has_failed = |host: HostId| {
-            let report = self.reports.get(&(vm.id, host));
-            report.is_some_and(|(_, report)| report.disks.iter().any(|disk| disk.local == ReplicaState::Failed))
-        };
+        let has_failed =
+            |host: HostId| self.last_report(vm.id, host).is_some_and(|(_, report)| report.has_failed_disk());
         let is_better = |other: &HostId| *other != host && holds_all(*other) && !has_failed(*other);
         holds_all(host) && !(has_failed(host) && vm.hosts.iter().any(is_better))
     }

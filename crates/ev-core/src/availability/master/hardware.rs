@@ -1,16 +1,12 @@
-//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge at their next start, and the files of
-//! removed disks are deleted when their time is over.
+//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge at their next start.
 
 use super::Master;
-use super::kept::Deletion;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{Command, HardwareChange, PoolState};
-use crate::time::Instant;
-use crate::vm::RemovedDisk;
 
 impl Master {
-    pub(super) fn settle_hardware(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn settle_hardware(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         if state.features_at(unix_ms) < FeatureLevel::HOT_PLUG {
             return;
         }
@@ -23,11 +19,6 @@ impl Master {
             if !vm.devices_of_next_start().has_bridge && vm.hosts.iter().all(knows_bridges) {
                 out.push(change(HardwareChange::AddBridge));
             }
-            let is_due = |removed: &&RemovedDisk| {
-                self.is_over(Deletion::Disk { id: removed.disk.id, unix_ms: removed.unix_ms }, now, state)
-            };
-            let due = vm.removed_disks.iter().filter(is_due);
-            out.extend(due.map(|removed| change(HardwareChange::PurgeDisk { disk: removed.disk.id })));
         }
     }
 }
@@ -57,7 +48,8 @@ mod tests {
     fn asked(master: &Master, now_ms: u64, state: &PoolState) -> Vec<HardwareChange> {
         let mut out = Vec::new();
         // The time of day is wrong by a year.
-        master.settle_hardware(at(now_ms), 365 * DAY_MS, state, &mut out);
+        master.settle_hardware(365 * DAY_MS, state, &mut out);
+        master.settle_deletions(at(now_ms), state, &mut out);
         let change = |command| match command {
             Command::VmHardware { change, .. } => change,
             other => panic!("{other:?}"),

@@ -1,11 +1,10 @@
-//! Disks that are kept although no VM uses them: those of deleted VMs go when their time is over, or earlier if a storage is nearly full, and those
-//! that a host has put aside are an alert until a person has decided about them. A host that can't use its storage is an alert too.
-
-use std::time::Duration;
+//! Disks that are kept although no VM uses them: those of deleted VMs go early if a storage is nearly full, and those that a host has put aside
+//! are an alert until a person has decided about them. A host that can't use its storage is an alert too.
 
 use super::Master;
 use super::alerts::Wanted;
-use crate::ids::{DiskId, HostId, VmId};
+use super::deletions::Deletion;
+use crate::ids::HostId;
 use crate::pool::{Alert, AlertKind, Command, PoolState, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding};
 use crate::report::PutAside;
 use crate::time::Instant;
@@ -15,30 +14,7 @@ const MIB: u64 = 1 << 20;
 /// A full storage costs at most one deleted VM in this time.
 const PURGE_PAUSE_MS: u64 = 30_000;
 
-/// A deleted VM or a removed disk. `unix_ms` tells one deletion from the next, because both can be restored and deleted again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Deletion {
-    Vm { id: VmId, unix_ms: u64 },
-    Disk { id: DiskId, unix_ms: u64 },
-}
-
 impl Master {
-    /// Notes when this host first saw each deletion. Every host does so, because it can become pool master.
-    pub(super) fn note_deletions(&mut self, now: Instant, state: &PoolState) {
-        let vms = state.deleted.values().map(|deleted| Deletion::Vm { id: deleted.vm.id, unix_ms: deleted.unix_ms });
-        let disks = state.vms.values().flat_map(|vm| &vm.removed_disks).filter(|removed| !removed.is_purged);
-        let disks = disks.map(|removed| Deletion::Disk { id: removed.disk.id, unix_ms: removed.unix_ms });
-        let since = |deletion| (deletion, self.deletions.get(&deletion).copied().unwrap_or(now));
-        self.deletions = vms.chain(disks).map(since).collect();
-    }
-
-    /// Whether the files have been kept long enough. The time of day is not used, because a wrong clock would end that time early. So the time
-    /// begins again when the daemon restarts.
-    pub(super) fn is_over(&self, deletion: Deletion, now: Instant, state: &PoolState) -> bool {
-        let kept = Duration::from_secs(state.settings.deleted_kept_s);
-        self.deletions.get(&deletion).is_some_and(|since| now.since(*since) >= kept)
-    }
-
     /// What a host has put aside; replaces what was known.
     pub fn host_put_aside(&mut self, host: HostId, folders: Vec<PutAside>) {
         self.put_aside.insert(host, folders);
@@ -67,14 +43,8 @@ impl Master {
         }
     }
 
-    pub(super) fn purge_deleted(&self, now: Instant, state: &PoolState, out: &mut Vec<Command>) {
-        let is_over = |id, unix_ms| self.is_over(Deletion::Vm { id, unix_ms }, now, state);
-        let due = state.deleted.values().filter(|deleted| is_over(deleted.vm.id, deleted.unix_ms));
-        out.extend(due.map(|deleted| Command::VmPurge { id: deleted.vm.id }));
-    }
-
     /// Frees space on hosts that have less than their reserve. Only what nobody has asked to keep is removed.
-    pub(super) fn make_room(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn make_room(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         for (host, _) in self.storage.iter().filter(|(_, storage)| storage.is_short()) {
             let is_own = |snapshot: &Snapshot| {
                 let is_there = snapshot.standing != SnapshotStanding::Deleted && snapshot.may_be_on(*host);
@@ -88,8 +58,12 @@ impl Master {
             let lies_here = |vm: &Vm| vm.config.all_disks().any(|(_, disk)| !disk.storages.contains_key(host));
             let is_there = |vm: &Vm| vm.hosts.contains(host) && lies_here(vm);
             let there = state.deleted.values().filter(|deleted| is_there(&deleted.vm));
-            let oldest = there.min_by_key(|deleted| deleted.unix_ms).filter(|_| !is_awaited);
-            out.extend(oldest.map(|deleted| Command::VmPurge { id: deleted.vm.id }));
+            let purges = there.filter_map(|one| {
+                let deletion = Deletion::Vm { id: one.vm.id, unix_ms: one.unix_ms };
+                Some((one.unix_ms, self.delete(now, deletion, state)?))
+            });
+            let oldest = purges.min_by_key(|(unix_ms, _)| *unix_ms).filter(|_| !is_awaited);
+            out.extend(oldest.map(|(_, purge)| purge));
         }
     }
 

@@ -14,16 +14,19 @@
 //!
 //! `hosts` says who is alive, `guests` what becomes of each guest, `moves` when one continues on another host because somebody wants it, `reboots`
 //! when one that restarted itself starts again, `refusals` what the pool state did not allow, `comparisons` whether its replicas are alike,
-//! `snapshots` which copies are complete, `kept` when the disks of deleted VMs are removed, `hardware` what VMs get at their next start, `storage` who
+//! `snapshots` which copies are complete, `deletions` when files that nobody uses are removed, `kept` what they cost meanwhile,
+//! `leaving` when a host that leaves service is no longer needed, `hardware` what VMs get at their next start, `storage` who
 //! runs out of room, `uplinks` who can't reach a network of VMs, `isolation` what pools of two hosts need to know, `alerts` what else a person should know.
 
 mod alerts;
 mod comparisons;
+mod deletions;
 mod guests;
 mod hardware;
 mod hosts;
 mod isolation;
 mod kept;
+mod leaving;
 mod moves;
 mod reboots;
 mod refusals;
@@ -32,9 +35,13 @@ mod storage;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
+mod tests_deletions;
+#[cfg(test)]
 mod tests_disks;
 #[cfg(test)]
 mod tests_kept;
+#[cfg(test)]
+mod tests_leaving;
 #[cfg(test)]
 mod tests_maintenance;
 #[cfg(test)]
@@ -143,8 +150,12 @@ pub struct Master {
     receivers: BTreeMap<String, Option<String>>,
     /// Since when hosts report nothing of a copy that they should have.
     missing_copies: BTreeMap<(SnapshotId, HostId), Instant>,
-    /// When this host first saw each deleted VM and removed disk whose files are kept.
-    deletions: BTreeMap<kept::Deletion, Instant>,
+    /// When this host first saw each set of files that are kept.
+    deletions: BTreeMap<deletions::Deletion, Instant>,
+    /// Since when no VM has needed each host that leaves service.
+    empty_since: BTreeMap<HostId, Instant>,
+    /// Since when the VMs are off that were shut down for a host.
+    off_since: BTreeMap<VmId, Instant>,
 }
 
 impl Master {
@@ -181,6 +192,8 @@ impl Master {
             receivers: BTreeMap::new(),
             missing_copies: BTreeMap::new(),
             deletions: BTreeMap::new(),
+            empty_since: BTreeMap::new(),
+            off_since: BTreeMap::new(),
         }
     }
 
@@ -286,9 +299,10 @@ impl Master {
         self.decide(now, state, out);
         self.note_deletions(now, state);
         if self.leads() && state.pool.is_some() {
-            self.purge_deleted(now, state, out);
-            self.make_room(unix_ms, state, out);
-            self.settle_hardware(now, unix_ms, state, out);
+            self.settle_deletions(now, state, out);
+            self.make_room(now, unix_ms, state, out);
+            self.settle_hardware(unix_ms, state, out);
+            self.settle_leaving(now, unix_ms, state, out);
             self.settle_comparisons(unix_ms, state, out);
             self.settle_snapshots(now, unix_ms, state, out);
             self.note_lacking_memory(now, state);

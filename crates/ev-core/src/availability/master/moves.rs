@@ -111,10 +111,11 @@ impl Master {
     }
 
     /// Whether the move can end. At Level 0, only one host keeps the disks after that (`home_after_move`), and the
-    /// other one deletes its copy. If the VM is off, this waits until the host that keeps the disks answers. Until
+    /// other one deletes its copy. If the VM is off, this waits until the host that keeps the disks can use them. Until
     /// then, the copy on the other host may be the only one that still exists.
     fn can_end_move(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let answers = |home: HostId| vm.authority.power != Power::Off || self.is_heard(now, home, state);
+        let has_disks = |home: HostId| self.is_heard(now, home, state) && self.has_newest_disks(vm, home);
+        let answers = |home: HostId| vm.authority.power != Power::Off || has_disks(home);
         vm.level != Level::Unprotected || vm.home_after_move().is_some_and(answers)
     }
 

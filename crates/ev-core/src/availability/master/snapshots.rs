@@ -13,7 +13,7 @@ const MISSING: Duration = Duration::from_secs(20);
 /// Hosts are asked within seconds. One that was asked for longer ago was given up.
 const ASKED_MAX_MS: u64 = 600_000;
 /// An older report says nothing about now.
-const REPORT_FRESH: Duration = Duration::from_secs(5);
+pub(super) const REPORT_FRESH: Duration = Duration::from_secs(5);
 
 impl Master {
     /// Proposed until the state has it.
@@ -35,6 +35,12 @@ impl Master {
                 match change_of(*id, snapshot, host, report) {
                     Told::AsKnown => {}
                     Told::Changed(change) => out.push(Command::Snapshot { id: *id, change }),
+                    // Some of its disks may be whole, so it stays listed until another copy is proved.
+                    Told::Damaged if self.host_with_whole_copy(now, *id, state).is_none() => {}
+                    Told::Damaged => {
+                        let why = "a part of its files is missing there".to_owned();
+                        out.push(Command::Snapshot { id: *id, change: SnapshotChange::Gone { host, why } });
+                    }
                     Told::Missing if !is_fresh || is_away => {}
                     Told::Missing if now.since(since) >= MISSING => {
                         let why = "its files are missing there".to_owned();
@@ -53,13 +59,18 @@ impl Master {
 enum Told {
     AsKnown,
     Changed(SnapshotChange),
+    /// A part of its files is missing.
+    Damaged,
     /// The pool state names the host, and the host reports nothing.
     Missing,
 }
 
 fn change_of(id: SnapshotId, snapshot: &Snapshot, host: HostId, report: &AmReport) -> Told {
     let copy = report.snapshots.iter().find(|copy| copy.id == id);
+    let is_short = copy.and_then(|copy| copy.file_bytes).is_some_and(|found| found < snapshot.size_bytes());
     match copy.map(|copy| &copy.stage) {
+        Some(SnapshotStage::Complete) if is_short && snapshot.hosts.contains(&host) => Told::Damaged,
+        Some(SnapshotStage::Complete) if is_short => Told::AsKnown,
         // Also from a host that was silent, and was given up.
         Some(SnapshotStage::Complete) if !snapshot.hosts.contains(&host) => {
             Told::Changed(SnapshotChange::Complete { host })
@@ -112,7 +123,7 @@ mod tests {
     fn hear(bench: &mut Bench, now_ms: u64, host: HostId, local: ReplicaState, stage: Option<SnapshotStage>) {
         let mut report = report(&bench.state, 1, host, GuestState::Absent);
         report.disks = vec![DiskReport::new(disk_id(1, 0), local)];
-        report.snapshots = stage.into_iter().map(|stage| SnapshotCopy { id: ID, stage }).collect();
+        report.snapshots = stage.into_iter().map(|stage| SnapshotCopy { id: ID, stage, file_bytes: None }).collect();
         bench.master.report(at(now_ms), report, &bench.state);
         let mut out = Vec::new();
         bench.master.tick(at(now_ms), 0, &bench.state, &mut out);

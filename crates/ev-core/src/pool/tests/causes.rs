@@ -135,11 +135,13 @@ fn the_maintenance_of_a_host_has_one_cause_from_its_beginning_to_the_last_copy()
     let change = |change| Command::Maintenance { host: H1, change };
     state.must(change(MaintenanceChange::Begin { how, boot: Uuid::nil(), vms }));
     state.must(state.change(1, AuthorityChange::Start { host: H2, clean: true }));
+    state.carry_guests_of(H1);
     state.must(change(MaintenanceChange::Gone));
+    state.must(state.change(1, AuthorityChange::StandbyLost { host: H1 }));
     state.must(change(MaintenanceChange::End { stay: true, why: None }));
     state.must(state.change(1, in_sync(1, H1)));
     state.must(change(MaintenanceChange::Back));
-    assert_eq!(causes_from(&state, first), [Some(first); 6]);
+    assert_eq!(causes_from(&state, first), [Some(first); 7]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use uuid::Uuid;
 
 use super::super::fixtures::{
-    H1, H2, QUORUM, create, disk_id, memory_held, place, pool, protect, protected, upgraded, vm_id,
+    H1, H2, QUORUM, at_level_8, create, disk_id, memory_held, place, pool, protect, protected, upgraded, vm_id,
 };
 use super::super::*;
 use crate::authority::{AuthorityChange, Power};
@@ -56,10 +56,14 @@ fn a_host_can_go_when_no_vm_needs_it_and_none_waits_for_its_replicas_then() {
     state.must(state.change(1, AuthorityChange::Continue { host: H2 }));
     state.must(state.change(1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H1 }));
     state.must(state.change(1, AuthorityChange::MemoryHeld { host: H1 }));
+    let mut older = at_level_8(state.clone());
+    older.must(change(H1, MaintenanceChange::Gone));
+    assert_eq!((older.record(1).memory, &older.record(1).good[&disk_id(1, 0)]), (None, &[H2].into()));
+    assert!(!state.can_go(H1), "h2 has not shown that it runs the guest");
+    state.carry_guests_of(H1);
     assert!(state.can_go(H1) && state.is_at_rest(H1));
     state.must(change(H1, MaintenanceChange::Gone));
-    assert_eq!((state.stage_of(H1), state.record(1).memory), (Some(Stage::Out), None));
-    assert_eq!(state.record(1).good[&disk_id(1, 0)], [H2].into());
+    assert_eq!((state.stage_of(H1), state.vm(1).host_out), (Some(Stage::Out), Some(H1)));
     let job = state.jobs.values().next().and_then(|job| job.end.as_ref());
     assert!(job.is_some_and(|end| end.is_done), "{job:?}");
     // Its Availability Manager may have asked for this just before it ended.
@@ -75,7 +79,10 @@ fn a_vm_whose_only_good_replica_is_on_a_host_keeps_it() {
     state.must(begin(H1, FOR_MAINTENANCE, &[]));
     assert!(!state.can_go(H1));
     state.must(state.change(1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H2 }));
+    state.carry_guests_of(H1);
     assert!(state.can_go(H1));
+    state.must(state.change(1, AuthorityChange::Start { host: H2, clean: true }));
+    assert!(!state.can_go(H1), "that proof was for an earlier start");
 }
 
 #[test]
@@ -98,7 +105,9 @@ fn one_host_leaves_at_a_time_and_the_next_one_when_the_first_is_in_sync() {
         assert_eq!(state.must_refuse(begin(H2, how, &[])), other);
     };
     refused(&mut state, FOR_MAINTENANCE, Stage::Leaving);
+    state.carry_guests_of(H1);
     state.must(change(H1, MaintenanceChange::Gone));
+    state.must(state.change(1, AuthorityChange::StandbyLost { host: H1 }));
     refused(&mut state, FOR_MAINTENANCE, Stage::Out);
     state.must(end(H1));
     refused(&mut state, FOR_MAINTENANCE, Stage::Returning);
@@ -126,6 +135,7 @@ fn hosts_that_are_switched_off_together_go_when_all_vms_have_ended() {
     let mut state = upgraded(protected());
     state.start(1, H2, true);
     state.must(begin(H1, off, &[]));
+    state.carry_guests_of(H1);
     assert!(state.can_go(H1), "h2 stays");
     state.must(begin(H2, off, &[(1, Exit::ShutsDown)]));
     assert!(!state.can_go(H1), "the pool could not note the end of the VM without its vote");
@@ -229,4 +239,16 @@ fn a_host_that_continues_alone_starts_what_was_shut_down() {
     state.continue_alone(1_000, H1, 5_000);
     assert_eq!((state.stage_of(H1), state.vm(1).desired), (None, Desired::Running));
     assert_eq!(state.record(1).power, Power::Off);
+}
+
+#[test]
+fn a_vm_that_was_shut_down_for_a_host_does_not_wait_for_it_after_it_was_removed() {
+    let mut state = upgraded(protected());
+    state.start(1, H1, true);
+    state.must(begin(H1, FOR_MAINTENANCE, &[(1, Exit::ShutsDown)]));
+    state.must(end_guest(H1, 1, false));
+    state.must(state.change(1, AuthorityChange::Ended { clean: true }));
+    state.must(place(1, Level::Unprotected, &[H2]));
+    state.must(Command::MemberRemove { id: H1 });
+    assert_eq!((state.vm(1).desired, state.vm(1).kept_on.len()), (Desired::Running, 0));
 }

@@ -1,11 +1,13 @@
 //! Moves to another host.
 
-use super::super::fixtures::{H1, H2, QUORUM, create, disk_id, memory_held, place, pool, protected, upgraded, vm_id};
+use super::super::fixtures::{
+    H1, H2, QUORUM, at_level_8, create, disk_id, memory_held, place, pool, protected, upgraded, vm_id,
+};
 use super::super::*;
 use crate::authority::{AuthorityChange, Power};
 use crate::features::FeatureLevel;
 use crate::ids::{HostId, MemberId, VmId};
-use crate::vm::{Level, MoveWay, Moving};
+use crate::vm::{KeptReplicas, LeftBy, Level, MoveWay, Moving};
 
 const MOVE: Command = Command::VmMove { id: VM, to: H2 };
 const RESTART: Command = Command::VmMoveByRestart { id: VM, to: H2 };
@@ -94,15 +96,18 @@ fn at_level_0_the_vm_has_a_second_host_until_it_has_moved_and_the_old_one_keeps_
     state.must(is_good(&state));
     state.must(state.change(1, HELD));
     state.must(state.change(1, CONTINUE));
+    let mut older = at_level_8(state.clone());
+    older.must(END);
     state.must(END);
     assert_eq!((state.vm(1).level, &state.vm(1).hosts), (Level::Unprotected, &[H2].into()));
     // The command came at 1,000 ms.
+    assert_eq!(state.vm(1).kept_on, [(H1, KeptReplicas { unix_ms: 1_000, why: LeftBy::Move })].into());
     let day_ms = state.settings.deleted_kept_s * 1_000;
-    let keeps = |host, unix_ms| state.keeps_after_move(host, VM, unix_ms);
+    let keeps = |host, unix_ms| older.keeps_after_move(host, VM, unix_ms);
     assert!(keeps(H1, 1_000) && keeps(H1, day_ms + 999) && !keeps(H1, day_ms + 1_000) && !keeps(H2, 1_000));
     let back = Command::VmMove { id: VM, to: H1 };
     state.must(back);
-    assert_eq!((state.vm(1).moved_from, good(&state)), (None, vec![H2]), "the old disks are brought up to date");
+    assert_eq!((state.vm(1).kept_on.len(), good(&state)), (0, vec![H2]), "the old disks are brought up to date");
 }
 
 #[test]

@@ -69,6 +69,7 @@ fn maintenance() -> impl Strategy<Value = MaintenanceChange> {
         3 => begin,
         2 => (vm(), exit).prop_map(|(number, exit)| MaintenanceChange::Leave { vm: vm_id(number), exit }),
         2 => (vm(), any::<bool>()).prop_map(|(number, by_force)| MaintenanceChange::EndGuest { vm: vm_id(number), by_force }),
+        3 => (vm(), 1_u64..8).prop_map(|(number, since)| MaintenanceChange::Carried { guests: [(vm_id(number), Generation(since))].into() }),
         4 => Just(MaintenanceChange::Gone),
         1 => any::<bool>().prop_map(|stay| MaintenanceChange::End { stay, why: None }),
         1 => Just(MaintenanceChange::Back),
@@ -143,6 +144,8 @@ fn check_records(state: &PoolState) {
         let is_out = record.active.is_some_and(|active| state.stage_of(active) == Some(Stage::Out));
         assert!(record.power == Power::Off || !is_out, "a VM runs on a host that is out of service: {vm:?}");
         assert!(record.generation > Generation::NONE);
+        assert!(vm.kept_on.keys().all(|host| !vm.hosts.contains(host)), "its own replicas would be released: {vm:?}");
+        assert!(vm.host_out.is_none_or(|host| state.stage_of(host) == Some(Stage::Out)), "{vm:?}");
         assert_eq!(record.good.len(), vm.config.disks.len());
         for good in record.good.values() {
             assert!(!good.is_empty(), "no good replica: {vm:?}");

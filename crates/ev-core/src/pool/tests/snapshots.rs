@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::super::fixtures::{H1, H2, place, protected, upgraded, vm_id};
+use super::super::fixtures::{H1, H2, at_level_8, place, protected, upgraded, vm_id};
 use super::super::*;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, MemberId, SnapshotId, StorageId};
@@ -130,14 +130,14 @@ fn copies_that_a_start_may_have_come_between_are_refused() {
 }
 
 #[test]
-fn a_host_that_the_vm_leaves_keeps_a_copy_only_if_it_is_the_last_one() {
-    let mut state = upgraded(protected());
+fn below_feature_level_9_a_host_that_the_vm_leaves_keeps_a_copy_only_if_it_is_the_last_one() {
+    let mut state = at_level_8(protected());
     complete(&mut state, 1, "on-both");
     state.must(place(1, Level::Unprotected, &[H1]));
     assert_eq!(state.snapshots[&id(1)].hosts, [H1].into());
     assert_eq!(disposal(&state, H2), Disposal::Remove);
 
-    let mut state = upgraded(protected());
+    let mut state = at_level_8(protected());
     complete(&mut state, 1, "on-both");
     complete(&mut state, 2, "only-there");
     state.must(gone(2, H1));
@@ -193,7 +193,7 @@ fn a_vm_starts_only_after_its_disks_have_gone_back_and_only_those_count_that_did
     let lost = AuthorityChange::ReplicaLost { disk: state.vm(1).config.disks[0].id, host: H1 };
     assert_eq!(state.must_refuse(state.change(1, lost)), reverting);
     assert_eq!(state.must_refuse(snapshot(1, SnapshotChange::Delete)), reverting);
-    assert_eq!(state.must_refuse(revert(&state, 2)), reverting);
+    assert_eq!(at_level_8(state.clone()).must_refuse(revert(&state, 2)), reverting);
     let bridge = Command::VmHardware { id: vm_id(1), change: HardwareChange::AddBridge };
     assert_eq!(state.must_refuse(bridge), reverting);
     // The host 2 died meanwhile.
@@ -230,6 +230,24 @@ fn a_person_ends_the_return_to_a_snapshot_whose_only_copy_is_lost_and_the_vm_sta
     assert!(state.snapshots[&id(1)].is_complete(), "nothing is deleted");
     state.must(start);
     state.must(state.change(1, AuthorityChange::Start { host: H1, clean: true }));
+}
+
+#[test]
+fn after_a_failed_return_the_disks_can_go_back_to_another_snapshot_under_a_new_history() {
+    let mut state = upgraded(protected());
+    complete(&mut state, 1, "damaged");
+    complete(&mut state, 2, "before-revert");
+    let kind = JobKind::RevertToSnapshot { snapshot: id(1), name: "damaged".to_owned() };
+    state.must(Command::Job { vm: vm_id(1), kind, begin: None });
+    state.must(revert(&state, 1));
+    let ((_, first), at) = (state.vm(1).history_of_revert().unwrap(), state.generation(1));
+    assert_eq!(state.must_refuse(revert(&state, 2)), Refusal::Reverting("vm1".to_owned()));
+    state.must(Command::JobOver { number: 1, is_done: false, text: "a block can't be read".to_owned() });
+    state.must(revert(&state, 2));
+    assert!(state.vm(1).history_of_revert().is_some_and(|(to, history)| to == id(2) && history > first));
+    state.must_refuse(snapshot(1, SnapshotChange::Reverted { hosts: [H2].into(), at }));
+    state.must(snapshot(2, SnapshotChange::Reverted { hosts: [H1].into(), at: state.generation(1) }));
+    state.wish(1, Desired::Running);
 }
 
 #[test]
