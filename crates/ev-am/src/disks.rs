@@ -44,6 +44,8 @@ pub struct Disks {
     restored: Generation,
     /// Removed disks whose files this process has deleted, or is deleting.
     deleted: BTreeSet<DiskId>,
+    /// Threads that delete the files of disks at these places. They do so by name, so no new disk gets these names meanwhile.
+    deleting: Vec<(BTreeSet<usize>, JoinHandle<()>)>,
 }
 
 struct Slot {
@@ -95,6 +97,7 @@ impl Disks {
             qemu_user: config::qemu_user(config),
             restored: restore::read(config),
             deleted: BTreeSet::new(),
+            deleting: Vec::new(),
         };
         disks.open_closed();
         disks
@@ -247,7 +250,9 @@ impl Disks {
         let mut wishes = Vec::new();
         self.follow(vm);
         let has_lost_disk = missing::has_lost_disk(&self.slots, &vm.authority, self.host);
-        for slot in &mut self.slots {
+        self.note_finished_deletions();
+        let is_free = |slot: &&mut Slot| !self.deleting.iter().any(|(places, _)| places.contains(&slot.place));
+        for slot in self.slots.iter_mut().filter(is_free) {
             if let State::Broken { fault: Fault::Lost, why } = &mut slot.state {
                 match slot.location.away(&self.config) {
                     Some(away) => (*why, slot.is_tried) = (away, false),

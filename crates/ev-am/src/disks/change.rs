@@ -2,6 +2,7 @@
 //!
 //! The files of a removed disk stay where they are until the pool state says that it is purged. No other disk gets its number before that.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ev_core::vm::{DiskConfig, RemovedDisk, Vm};
@@ -9,7 +10,7 @@ use ev_mirror::metadata::{self, MetadataFile};
 use ev_mirror::{DeleteError, Disk, DiskSpec, Initial};
 
 use super::missing::put_aside;
-use super::{Disks, Slot};
+use super::{Disks, Fault, Slot, State};
 use crate::location::Location;
 
 /// How often, and after which pause, a removed disk is tried that is still in use.
@@ -67,7 +68,8 @@ impl Disks {
             |removed: &&RemovedDisk| removed.is_purged || removed.disk.given().any(|(host, _)| host == config.host);
         let over = config.vm.removed_disks.iter().filter(is_over).map(|removed| &removed.disk);
         let new = over.filter(|disk| self.deleted.insert(disk.id)).map(|disk| Slot::new(&config, disk.place, disk));
-        let slots: Vec<(Location, DiskSpec)> = new.map(|slot| (slot.location, slot.spec)).collect();
+        let (places, slots): (BTreeSet<usize>, Vec<(Location, DiskSpec)>) =
+            new.map(|slot| (slot.place, (slot.location, slot.spec))).unzip();
         if slots.is_empty() {
             return;
         }
@@ -76,8 +78,22 @@ impl Disks {
                 delete_patiently(spec);
             }
         };
-        if let Err(error) = std::thread::Builder::new().name("delete".to_owned()).spawn(delete_all) {
-            tracing::warn!(%error, "the files of removed disks are deleted by the next ev-am: check the limits on threads");
+        match std::thread::Builder::new().name("delete".to_owned()).spawn(delete_all) {
+            Ok(thread) => self.deleting.push((places, thread)),
+            Err(error) => {
+                tracing::warn!(%error, "the files of removed disks are deleted by the next ev-am: check the limits on threads");
+            }
+        }
+    }
+
+    /// A new disk may have failed to open because of the old files in its place. When they are deleted, it is tried again.
+    pub(super) fn note_finished_deletions(&mut self) {
+        for (places, _) in self.deleting.extract_if(.., |(_, thread)| thread.is_finished()) {
+            for slot in self.slots.iter_mut().filter(|slot| places.contains(&slot.place)) {
+                if let State::Broken { fault, .. } = &mut slot.state {
+                    (*fault, slot.is_tried) = (Fault::Lost, false);
+                }
+            }
         }
     }
 

@@ -134,8 +134,9 @@ mod tests {
     use std::sync::Arc;
     use std::sync::mpsc::sync_channel;
 
-    use ev_core::vm::{DiskConfig, Firmware};
+    use ev_core::vm::{DiskConfig, Firmware, RemovedDisk};
     use ev_mirror::Gate;
+    use ev_mirror::metadata::MetadataFile;
     use uuid::Uuid;
 
     use super::*;
@@ -215,6 +216,31 @@ mod tests {
         config.vm.authority.good.insert(firmware_disk, BTreeSet::from([HERE]));
         disks(&config).act(&config.vm);
         assert_eq!(std::fs::read_dir(&config.state_dir).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_new_disk_gets_its_files_only_when_those_of_a_purged_disk_in_its_place_are_deleted() {
+        let outer = tempfile::tempdir().unwrap();
+        let mut config = config(outer.path(), record(7, Power::Off, true, &[THERE]), DiskConfig::new(0, DISK, 1 << 20));
+        let purged = DiskConfig::new(0, DiskId(Uuid::from_u128(2)), 1 << 20);
+        let old = Slot::new(&config, 0, &purged).spec;
+        Disk::create(&old, Initial::Source).unwrap();
+        let removed =
+            RemovedDisk { disk: purged, unix_ms: 0, good: BTreeSet::new(), is_purged: true, is_only_copy: false };
+        config.vm.removed_disks.push(removed);
+        let mut disks = disks(&config);
+        // Its lock makes the deletion slow.
+        let lock = MetadataFile::open(&old.metadata, (old.pool, old.vm, old.disk, old.host), old.size_bytes).unwrap();
+        disks.act(&config.vm);
+        drop(lock);
+        let deadline = std::time::Instant::now() + ev_pace::deadline(std::time::Duration::from_secs(20));
+        while disks.slots[0].disk().is_none() {
+            assert!(std::time::Instant::now() < deadline, "{:?}", disks.reports());
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            disks.act(&config.vm);
+        }
+        let files = std::fs::read_dir(&config.state_dir).unwrap().map(|file| file.unwrap().file_name());
+        assert_eq!(files.collect::<BTreeSet<_>>(), ["disk-0.meta".into(), "disk-0.raw".into()].into());
     }
 
     #[test]
