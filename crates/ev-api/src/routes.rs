@@ -205,6 +205,8 @@ crate::routes! { documented
     ShowHistory: Get "/v1/vms/{vm}/history" [vm] {part: HistoryPart} -> HistoryView, See, Vm, MasterIfAny;
     /// Deletes a VM. Its disks are kept for a while.
     DeleteVm: Delete "/v1/vms/{vm}" [vm] -> Done, Administer, Vm, Master;
+    /// Deletes a VM, although a person's own file or device lacks the newest data of a disk.
+    ForceDeleteVm: Post "/v1/vms/{vm}/force-delete" [vm] -> Done, Administer, Vm, Master;
     /// Protects a VM at a level, or ends its protection.
     ProtectVm: Put "/v1/vms/{vm}/protection" [vm] (how: Protect) -> Done, Operate, Vm, Master;
     /// Says at which levels a VM can be protected, and why not.
@@ -246,6 +248,8 @@ crate::routes! { documented
     AddDisk: Post "/v1/vms/{vm}/disks" [vm] (disk: DiskAdd) -> Done, Administer, Vm, Master;
     /// Removes a disk of a VM, also while it runs. Its files are kept for a while.
     RemoveDisk: Delete "/v1/vms/{vm}/disks" [vm] {which: DeviceChoice} -> Done, Administer, Vm, Master;
+    /// Removes a disk of a VM, although a person's own file or device lacks its newest data.
+    ForceRemoveDisk: Post "/v1/vms/{vm}/disks/force-remove" [vm] (which: DeviceChoice) -> Done, Administer, Vm, Master;
     /// Gives a VM back a disk that was removed.
     RestoreDisk: Post "/v1/vms/{vm}/removed-disks" [vm] (which: DeviceChoice) -> Done, Administer, Vm, Master;
     /// Deletes the files of a removed disk now.

@@ -329,6 +329,9 @@ Every host answers for the whole pool, on UDP port 161, as EVENKEEL-MIB describe
 earlier. `ev pool-set --keep-deleted` changes how long they are kept.")]
     VmDelete {
         vm: String,
+        /// Also if a file or device of your own lacks the newest data
+        #[arg(long)]
+        force: bool,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,

@@ -115,7 +115,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
                 Command::VmList { deleted: true } => vm::list_deleted(&client, format).await,
                 Command::VmSet(arguments) => vm::set(&client, format, arguments).await,
                 Command::Device(command) => device::run(&client, format, command).await,
-                Command::VmDelete { vm, yes } => vm::delete(&client, &vm, yes).await,
+                Command::VmDelete { vm, force, yes } => vm::delete(&client, &vm, force, yes).await,
                 Command::VmRestore { vm, name } => vm::restore(&client, format, &vm, name).await,
                 Command::VmPurge { vm, yes } => vm::purge(&client, &vm, yes).await,
                 Command::Snapshot(command) => snapshot::run(&client, format, command).await,

@@ -83,6 +83,8 @@ ev_api::routes! {
     ShowSnapshotRoom: Post "/v1/local/vms/{vm}/room" [vm] (copies: NewCopiesFor) -> SnapshotRoom, ServeHost, Pool, Asked;
     /// Takes a snapshot of a VM through its Availability Manager on this host.
     TakeSnapshotHere: Post "/v1/local/vms/{vm}/snapshot" [vm] (copies: NewCopies) -> SnapshotInstant, ServeHost, Pool, Asked;
+    /// Checks that this host can read its copy of a snapshot.
+    CheckSnapshotHere: Post "/v1/local/vms/{vm}/check" [vm] (id: SnapshotId) -> (), ServeHost, Pool, Asked;
     /// Gives the replicas on this host the content of a snapshot.
     RestoreSnapshotHere: Post "/v1/local/vms/{vm}/restore" [vm] (what: Restore) -> (), ServeHost, Pool, Asked;
     /// Makes an image of a disk in a snapshot, for a new VM, or says how far that is.

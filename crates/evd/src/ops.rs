@@ -36,6 +36,7 @@ mod new_disks;
 mod new_session;
 mod new_vm;
 pub mod other_pools;
+pub mod own_disks;
 mod placement;
 pub mod pool;
 pub mod protect;

@@ -47,6 +47,9 @@ earlier. Disks that a VM was created with can be removed at its next start only.
         disk: usize,
         #[command(flatten)]
         when: When,
+        /// Also if a file or device of your own lacks the newest data
+        #[arg(long)]
+        force: bool,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,

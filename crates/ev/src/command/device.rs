@@ -2,7 +2,7 @@
 
 use ev_api::client::Client;
 use ev_api::hardware::{DeviceChoice, DiskAdd, NicAdd};
-use ev_api::routes::{AddDisk, AddNic, PurgeDisk, RemoveDisk, RemoveNic, RestoreDisk};
+use ev_api::routes::{AddDisk, AddNic, ForceRemoveDisk, PurgeDisk, RemoveDisk, RemoveNic, RestoreDisk};
 
 use super::confirm::confirm;
 use super::job::follow;
@@ -17,7 +17,11 @@ pub async fn run(client: &Client, format: Format, command: DeviceCommand) -> Res
             let (size_bytes, places) = (size.unwrap_or(0), places.places(existing));
             client.ask(AddDisk { vm, disk: DiskAdd { size_bytes, places, at_next_start } }).await?
         }
-        DeviceCommand::DiskRemove { vm, disk, when, yes } => {
+        DeviceCommand::DiskRemove { vm, disk, when, force: true, yes } => {
+            confirm(yes, &vm, &format!("Remove disk {disk} from {vm}?{}", super::vm::OWN_DISKS_MAY_LACK))?;
+            client.ask(ForceRemoveDisk { vm, which: choice(disk, when) }).await?
+        }
+        DeviceCommand::DiskRemove { vm, disk, when, force: false, yes } => {
             confirm(yes, &vm, &format!("Remove disk {disk} from {vm}?"))?;
             client.ask(RemoveDisk { vm, which: choice(disk, when) }).await?
         }

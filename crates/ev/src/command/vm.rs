@@ -8,7 +8,7 @@ use ev_api::devices::{DevicesChange, NicModel};
 use ev_api::hardware::VmChange;
 use ev_api::library::{LibraryUpload, LibraryView};
 use ev_api::routes::{
-    ChangeCd, ChangeDevices, ChangeVm, CreateVm, DeleteVm, ListDeletedVms, ListVms, PurgeVm, RestoreVm,
+    ChangeCd, ChangeDevices, ChangeVm, CreateVm, DeleteVm, ForceDeleteVm, ListDeletedVms, ListVms, PurgeVm, RestoreVm,
     ShowLibraryFile, ShowLibraryUpload, ShowVm, UploadLibraryFile,
 };
 use ev_api::vm::{BootSpec, CdChange, CdView, CreatedVm, DiskSpec, NicSpec, VmCreate, VmRestore, VmView};
@@ -237,9 +237,13 @@ async fn warn_of_lost_addresses(client: &Client, vm: &str, model: NicModel, yes:
     confirm(yes, &vm.name, &format!("Change the network adapters of {}?", vm.name))
 }
 
-pub async fn delete(client: &Client, vm: &str, yes: bool) -> Result<(), Failure> {
-    confirm(yes, vm, &format!("Delete {vm}?"))?;
-    let done = client.ask(DeleteVm { vm: vm.to_owned() }).await?;
+/// What a person accepts with `--force`.
+pub const OWN_DISKS_MAY_LACK: &str = " Files and devices of your own may lack the newest data.";
+
+pub async fn delete(client: &Client, vm: &str, force: bool, yes: bool) -> Result<(), Failure> {
+    confirm(yes, vm, &format!("Delete {vm}?{}", if force { OWN_DISKS_MAY_LACK } else { "" }))?;
+    let vm = vm.to_owned();
+    let done = if force { client.ask(ForceDeleteVm { vm }).await? } else { client.ask(DeleteVm { vm }).await? };
     super::host::print_notes(&done);
     Ok(())
 }

@@ -13,12 +13,13 @@ use super::serve::Routes;
 use super::{console, follow, metrics, streams, web_pages};
 use crate::app::App;
 use crate::between_hosts::{
-    AdmitHost, AdoptImage, ChangeDeviceHere, CheckUplink, CompareDisksHere, DiscardImageHere, ExportHere,
-    HashSnapshotHere, ImageSnapshotHere, ListAuditHere, ListHistoryHere, LookAtDisk, MeasureLink, PrepareFolder,
-    PutBlocksBackHere, RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowImageHere, ShowImageUploadHere,
-    ShowKeysHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere, VerifyAuditHere,
+    AdmitHost, AdoptImage, ChangeDeviceHere, CheckSnapshotHere, CheckUplink, CompareDisksHere, DiscardImageHere,
+    ExportHere, HashSnapshotHere, ImageSnapshotHere, ListAuditHere, ListHistoryHere, LookAtDisk, MeasureLink,
+    PrepareFolder, PutBlocksBackHere, RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowImageHere,
+    ShowImageUploadHere, ShowKeysHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere, VerifyAuditHere,
 };
-use crate::ops::snapshots::here;
+use crate::ops::own_disks::Outdated;
+use crate::ops::snapshots::{check, here};
 use crate::ops::{
     audit, cd, certificate, compare, deleted, device_work, devices, diagnostics, disk_places, events, exports,
     hand_over, hardware, hosts, images, jobs, library, licence, maintenance, membership, moves, networks, other_pools,
@@ -126,7 +127,8 @@ fn vms_and_power(routes: Routes) -> Routes {
         .on(async |call, CreateVm { new }| vms::create(&call, new).await)
         .on(async |call, ShowVm { vm }| vms::show(&call, &vm))
         .on(async |call, ShowHistory { vm, part }| vms::history(&call, &vm, part))
-        .on(async |call, DeleteVm { vm }| vms::delete(&call, &vm).await)
+        .on(async |call, DeleteVm { vm }| vms::delete(&call, &vm, Outdated::Refuse).await)
+        .on(async |call, ForceDeleteVm { vm }| vms::delete(&call, &vm, Outdated::GiveBack).await)
         .on(async |call, ProtectVm { vm, how }| protect::protect(&call, &vm, how).await)
         .on(async |call, ShowCandidacy { vm }| protect::candidacy(&call, &vm).await)
         .on(async |call, ChangePower { vm, change }| vms::desire(&call, &vm, change).await)
@@ -152,7 +154,10 @@ fn disks(routes: Routes) -> Routes {
         .on(async |call, ListDisks {}| vms::disks(&call))
         .on(async |call, ListDisksOfVm { vm }| vms::disks_of(&call, &vm))
         .on(async |call, AddDisk { vm, disk }| hardware::add_disk(&call, &vm, disk).await)
-        .on(async |call, RemoveDisk { vm, which }| hardware::remove_disk(&call, &vm, which).await)
+        .on(async |call, RemoveDisk { vm, which }| hardware::remove_disk(&call, &vm, which, Outdated::Refuse).await)
+        .on(async |call, ForceRemoveDisk { vm, which }| {
+            hardware::remove_disk(&call, &vm, which, Outdated::GiveBack).await
+        })
         .on(async |call, RestoreDisk { vm, which }| hardware::restore_disk(&call, &vm, which).await)
         .on(async |call, PurgeDisk { vm, which }| hardware::purge_disk(&call, &vm, which).await)
         .on(async |call, CompareDisks { vm, how }| compare::verify(&call, &vm, how).await)
@@ -214,6 +219,7 @@ fn between_hosts(routes: Routes) -> Routes {
         .on(async |call, RevertVmHere { vm }| revert::revert_here(&call.app, resolve::uuid(&vm)?).await)
         .on(async |call, ShowSnapshotRoom { vm, copies }| here::room(&call.app, resolve::uuid(&vm)?, copies).await)
         .on(async |call, TakeSnapshotHere { vm, copies }| here::take(&call.app, resolve::uuid(&vm)?, copies).await)
+        .on(async |call, CheckSnapshotHere { vm, id }| check::here(&call.app, resolve::uuid(&vm)?, id).await)
         .on(async |call, RestoreSnapshotHere { vm, what }| here::restore(&call, resolve::uuid(&vm)?, what).await)
         .on(async |call, ImageSnapshotHere { vm, disk }| here::image(&call.app, resolve::uuid(&vm)?, disk).await)
         .on(async |call, HashSnapshotHere { vm, part }| here::hashes(&call.app, resolve::uuid(&vm)?, part).await)

@@ -139,6 +139,7 @@ async fn remove(call: &Call, id: VmId, device: Device, number: usize) -> Result<
         let (host, given) = disk.newest_given(vm.authority.good.get(&disk.id)?)?;
         Some(format!("{}:{}", state.member_name(host), given.path))
     });
+    let is_only_copy = vm.config.disks.iter().any(|disk| device == Device::Disk(disk.id) && vm.has_only_copy_of(disk));
     let released = possible_user(vm, device);
     if let Some(since) = released
         && let Err(error) = order_guest(call, &state, vm, DeviceOrder::Unplug { device, since }).await
@@ -155,6 +156,11 @@ async fn remove(call: &Call, id: VmId, device: Device, number: usize) -> Result<
     Ok(match (device, with_person) {
         (Device::Disk(_), Some(place)) => format!(
             "disk {number} was removed from {}. Its data is on {place}. Copies that Evenkeel has made in its own folders are kept for {kept_h} h",
+            vm.name
+        ),
+        (Device::Disk(_), None) if is_only_copy => format!(
+            "disk {number} was removed from {0}. Your own file or device lacks its newest data. That data is kept until you \
+             run ev disk-purge {0} {number}, or ev disk-restore {0} {number}",
             vm.name
         ),
         (Device::Disk(_), None) => format!(

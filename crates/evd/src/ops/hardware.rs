@@ -18,6 +18,7 @@ use ev_core::vm::{
 use uuid::Uuid;
 
 use super::ask_am::check_manager;
+use super::own_disks::{self, Outdated};
 use super::{Call, cd, disk_places, jobs, labels, moves, new_disks, new_vm, placement, resolve};
 use crate::errors::refuse;
 use crate::pool::member::Member;
@@ -73,12 +74,15 @@ pub async fn add_nic(call: &Call, vm: &str, request: NicAdd) -> Result<Done, Api
     begin(call, vm, DeviceWork::AddNic { nic, when }, notes).await
 }
 
-pub async fn remove_disk(call: &Call, vm: &str, which: DeviceChoice) -> Result<Done, ApiError> {
+pub async fn remove_disk(call: &Call, vm: &str, which: DeviceChoice, outdated: Outdated) -> Result<Done, ApiError> {
     let state = call.state();
     let vm = resolve::vm(&state, vm)?;
     let disk = vm.config.disks.iter().find(|disk| disk.place == which.number);
     let disk = disk.ok_or_else(|| missing(vm, "disk", which.number, "ev disk-show names its disks"))?;
-    remove(call, &state, vm, (Device::Disk(disk.id), disk.bus), which).await
+    let notes = own_disks::check(&state, vm, [disk], outdated)?;
+    let mut done = remove(call, &state, vm, (Device::Disk(disk.id), disk.bus), which).await?;
+    done.notes.extend(notes);
+    Ok(done)
 }
 
 pub async fn remove_nic(call: &Call, vm: &str, which: DeviceChoice) -> Result<Done, ApiError> {

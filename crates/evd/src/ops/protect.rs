@@ -4,18 +4,22 @@ use std::collections::BTreeSet;
 
 use ev_api::vm::{CandidacyView, Done, Protect};
 use ev_api::{ApiError, ErrorCode};
+use ev_core::availability::master::FolderView;
 use ev_core::candidacy::{
     LinkVerdict, Obstacle, Question, costly_adapters, limitations, link_verdict, obstacles, without_protection,
 };
-use ev_core::ids::HostId;
+use ev_core::features::FeatureLevel;
+use ev_core::ids::{HostId, StorageId};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState};
 use ev_core::processor;
+use ev_core::report::AmReport;
 use ev_core::vm::{Level, Vm};
 
 use super::placement::least_used;
 use super::{Call, disk_places, jobs, link_speed, resolve};
 use crate::errors::refuse;
 use crate::pool::member::Member;
+use crate::pool::reports::HostStatus;
 
 fn level(number: u8) -> Result<Level, ApiError> {
     match number {
@@ -176,7 +180,16 @@ pub async fn protect(call: &Call, vm: &str, request: Protect) -> Result<Done, Ap
     let mut notes = if level == Level::Unprotected { Vec::new() } else { worth_knowing(&state, vm, level) };
     notes.extend(of_links);
     notes.extend(copy_left_behind(&state, vm, request.level, &hosts));
+    notes.extend(kept_replicas(&state, vm, &hosts));
     Ok(Done { notes, job })
+}
+
+/// Says why the space on a host that the VM leaves is not free at once.
+fn kept_replicas(state: &PoolState, vm: &Vm, hosts: &BTreeSet<HostId>) -> Option<String> {
+    let left = vm.hosts.difference(hosts).find_map(|host| state.members.get(host))?;
+    let kept_h = state.settings.deleted_kept_s.div_ceil(3600);
+    (kept_h > 0 && state.features >= FeatureLevel::PROVED_DELETIONS)
+        .then(|| format!("{} keeps its copy of the disks for {kept_h} h (ev pool-set --keep-deleted)", left.name))
 }
 
 /// What is to be said when a VM's second copy moves to another host: until the new one is whole, the old one is the only other copy, and no
@@ -203,18 +216,25 @@ fn second_host(state: &PoolState, vm: &Vm, stays: HostId) -> Option<HostId> {
     vm.hosts.iter().copied().chain(named).find(|host| *host != stays && state.members.contains_key(host))
 }
 
-/// The host that an unprotected VM keeps. The other host deletes its disks, so this one must be up and have its storage.
+/// The host that an unprotected VM keeps. The other host deletes its disks, so this one must be up and able to use its own.
 fn only_host(member: &Member, state: &PoolState, vm: &Vm, stays: HostId) -> Result<HostId, ApiError> {
+    let reports = member.live.reports_of(vm.id);
+    let has_storages = |host: HostId, status: HostStatus| {
+        let is_away = |(id, folder): (&StorageId, &FolderView)| folder.away.is_some() && vm.lies_in(host, *id);
+        status.kept.storage_away.is_none() && !status.folders.iter().any(is_away)
+    };
     let is_there = |host: HostId| {
-        member.is_online(host) && member.live.status_of(host).is_none_or(|status| status.kept.storage_away.is_none())
+        member.is_online(host)
+            && member.live.status_of(host).is_none_or(|status| has_storages(host, status))
+            && !reports.get(&host).is_some_and(AmReport::has_failed_disk)
     };
     without_protection(state, vm, stays, is_there).ok_or_else(|| {
         let (name, host) = (&vm.name, state.member_name(stays));
         let message = format!(
-            "{name} stays protected, because {host} is down or lacks its storage. The other host would delete the only disks that can be reached"
+            "{name} stays protected, because {host} is down or can't use its disks. The other host would delete the only disks that can be reached"
         );
         let hint = format!(
-            "start {host}, or wait until {name} runs on the other host. If {host} is lost for good and alone has the newest data: ev vm-revert {name}"
+            "start or repair {host}, or wait until {name} runs on the other host. If {host} is lost for good and alone has the newest data: ev vm-revert {name}"
         );
         ApiError::new(ErrorCode::Refused, message).hint(hint)
     })

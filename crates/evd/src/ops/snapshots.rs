@@ -3,6 +3,7 @@
 //! The pool master decides, and asks the hosts, whose part is in `here`. What takes longer is a job: `take`, `revert` and `copy` have the work
 //! of each. `compare` is for Evenkeel itself. Every step of a job can be repeated by another pool master.
 
+pub mod check;
 mod compare;
 mod copy;
 pub mod here;

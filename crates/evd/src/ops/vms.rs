@@ -13,6 +13,7 @@ use ev_core::reserve::Newcomer;
 use ev_core::vm::{Desired, FIRMWARE_DISK_PLACE, Level, Vm};
 use uuid::Uuid;
 
+use super::own_disks::{self, Outdated};
 use super::{Call, firmware, images, jobs, labels, new_disks, new_vm, placement, reserve, resolve, view};
 use crate::clock::unix_ms_now;
 use crate::errors::refuse;
@@ -111,12 +112,14 @@ async fn commit(call: &Call, new: NewVm) -> Result<Option<u64>, ApiError> {
     if starts { jobs::begin(call, id, JobKind::Start, None).await } else { Ok(None) }
 }
 
-pub async fn delete(call: &Call, vm: &str) -> Result<Done, ApiError> {
+pub async fn delete(call: &Call, vm: &str, outdated: Outdated) -> Result<Done, ApiError> {
     let member = &call.member;
     let state = member.state();
     let vm = resolve::vm(&state, vm)?;
+    let mut notes = own_disks::check(&state, vm, &vm.config.disks, outdated)?;
     call.propose(Command::VmDelete { id: vm.id }).await?;
-    Ok(Done::noting(vec![deletion_note(&state, vm)]))
+    notes.push(deletion_note(&state, vm));
+    Ok(Done::noting(notes))
 }
 
 pub async fn desire(call: &Call, vm: &str, change: DesiredChange) -> Result<Done, ApiError> {
@@ -164,6 +167,9 @@ fn deletion_note(state: &PoolState, vm: &Vm) -> String {
         count => format!(" and its snapshots ({count})"),
     };
     match state.settings.deleted_kept_s {
+        _ if vm.config.disks.iter().any(|disk| vm.has_only_copy_of(disk)) => {
+            format!("to restore the VM: ev vm-restore {name}. To delete its disks{snapshots}: ev vm-purge {name}")
+        }
         0 => format!("the disks of {name}{snapshots} are being removed"),
         kept_s => format!(
             "the disks of {name}{snapshots} are kept for {} h. To restore the VM: ev vm-restore {name}. \

@@ -22,9 +22,9 @@ const SHARING: [u64; 2] = [0x5846_5342, 0x9123_683e];
 /// The bytes of one of a VM's disks on this host.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Replica {
-    place: usize,
+    pub place: usize,
     path: PathBuf,
-    size_bytes: u64,
+    pub size_bytes: u64,
     /// A person has named the file or device. It is never replaced, and shares no blocks.
     is_given: bool,
 }
@@ -38,6 +38,11 @@ impl Replica {
             Some(ReplicaPlace::Given(given)) => (PathBuf::from(&given.path), true),
         };
         Self { place, path, size_bytes: disk.size_bytes, is_given }
+    }
+
+    /// Whether a file that takes the place of this replica can share the blocks of `copy`.
+    pub fn can_share_with(&self, copy: &Path) -> bool {
+        !self.is_given && self.path.parent().is_some_and(|folder| share_blocks(copy, folder))
     }
 }
 

@@ -1,9 +1,9 @@
 //! Gives the disks of a VM the content of a snapshot.
 //!
 //! ```text
-//! the present state is kept as a snapshot ─► Revert: the VM can't start ─► each host restores its replicas ─► Reverted: only they are up to date
+//! a copy is checked ─► the present state is kept as a snapshot ─► Revert: the VM can't start ─► each host restores its replicas ─► Reverted: only they are up to date
 //! ```
-//! If the work stops after the second step, the VM can't start until the next pool master, or the same command, has finished the work.
+//! If the work stops after `Revert`, the VM can't start until the next pool master or a person has finished the work.
 //!
 //! An earlier pool master can still be at work when the next one continues. So each change of the pool state is a step of the job, and names the record
 //! that it was decided by. The pool state refuses a late one. Otherwise the VM could lose what its guest has written since.
@@ -14,10 +14,14 @@ use std::time::{Duration, Instant};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::ids::{Generation, HostId, SnapshotId, VmId};
 use ev_core::jobs::{Look, snapshot_taken};
-use ev_core::pool::{Command, Member as PoolMember, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding};
+use ev_core::pool::{
+    Command, Member as PoolMember, PoolState, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding,
+};
 use ev_core::snapshots::Wanted;
+use ev_core::vm::Vm;
 use futures::future::join_all;
 
+use super::check;
 use super::take::{ATTEMPTS_MAX, take_now};
 use crate::between_hosts::{Restore, RestoreSnapshotHere};
 use crate::errors::internal;
@@ -87,6 +91,9 @@ async fn go_back(call: &Call, id: SnapshotId, job: Option<u64>) -> Result<(), Ap
     // Hosts can still be restoring disks for an earlier attempt. All replicas must get their histories under one record.
     if vm.reverting != Some(id) {
         let off_at = vm.authority.generation;
+        let holders = holders(call, &state, vm, id);
+        let checked = tokio::time::timeout(RESTORE_TIMEOUT, check::on_hosts(call, &state, id, &holders)).await;
+        checked.map_err(|error| internal("waiting for the host", &error))??;
         // Otherwise the replicas have a part of another snapshot already.
         if vm.reverting.is_none() {
             // Under another record, the present state can be another one.
@@ -128,16 +135,20 @@ async fn keep_present(call: &Call, vm: VmId, name: &str) -> Result<(), ApiError>
     }
 }
 
+/// The hosts of the VM that can restore their copy now. One that is away or out of service gets its replicas from the other one later.
+fn holders<'a>(call: &Call, state: &'a PoolState, vm: &Vm, id: SnapshotId) -> Vec<&'a PoolMember> {
+    let has_copy = |host: HostId| state.snapshots.get(&id).is_some_and(|snapshot| snapshot.hosts.contains(&host));
+    let works = |host: HostId| call.member.is_online(host) && !state.is_at_rest(host);
+    state.hosts().filter(|host| vm.hosts.contains(&host.id) && has_copy(host.id) && works(host.id)).collect()
+}
+
 /// Returns the hosts whose replicas have the snapshot's content, and the record under which they got it.
 async fn restore(call: &Call, id: SnapshotId) -> Result<(BTreeSet<HostId>, Generation), ApiError> {
     let state = call.state();
     let snapshot = state.snapshots.get(&id).ok_or_else(|| gone(id))?;
     let vm = state.vms.get(&snapshot.vm).ok_or_else(|| gone(id))?;
     let at = vm.authority.generation;
-    let holders = state.hosts().filter(|host| vm.hosts.contains(&host.id) && snapshot.hosts.contains(&host.id));
-    // A host that is away or out of service gets a copy from the other one when it is back.
-    let online = holders.filter(|host| call.member.is_online(host.id) && !state.is_at_rest(host.id));
-    let asked = online.map(|host| async move {
+    let asked = holders(call, &state, vm, id).into_iter().map(|host| async move {
         let restored = tokio::time::timeout(RESTORE_TIMEOUT, restore_on(call, host, vm.id, Restore { id, at })).await;
         restored.map_err(|error| internal("waiting for the host", &error))?.map(|()| host.id)
     });
@@ -152,7 +163,8 @@ async fn restore(call: &Call, id: SnapshotId) -> Result<(BTreeSet<HostId>, Gener
         let why = failure.map_or_else(|| "no host with a copy answers".to_owned(), |error| error.message);
         let message = format!("the disks of {} are not restored yet: {why}", vm.name);
         let hint = format!(
-            "until they are, the VM can't start. Repeat this: ev snapshot-revert {0} {1}. If all hosts with a copy of \
+            "until they are, the VM can't start. Repeat this: ev snapshot-revert {0} {1}. Or go back to another \
+             snapshot, such as the newest before-revert (ev snapshot-list {0}). If all hosts with a copy of \
              the snapshot are lost for good, choose the host whose disks {0} keeps as they are now: ev vm-revert {0} \
              --host HOST",
             vm.name, snapshot.name
