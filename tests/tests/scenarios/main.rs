@@ -20,6 +20,8 @@ mod images;
 mod installation;
 mod isolation;
 mod kvm;
+mod last_copies;
+mod leaving;
 mod level1_failover;
 mod level2_failover;
 mod level3;

@@ -16,7 +16,7 @@ const TRY_OUT: &str = "10.10.3.32";
 
 /// The host, once `fits` says that it is as wanted.
 #[track_caller]
-fn wait_host(pool: Pool<'_>, asked: &str, name: &str, what: &str, fits: impl Fn(&HostView) -> bool) -> HostView {
+pub fn wait_host(pool: Pool<'_>, asked: &str, name: &str, what: &str, fits: impl Fn(&HostView) -> bool) -> HostView {
     eventually(what, LIMIT, || {
         let hosts: Vec<HostView> = pool.try_json(asked, &["host-list"]).map_err(|failure| failure.to_string())?;
         match hosts.iter().find(|host| host.name == name).filter(|host| fits(host)) {

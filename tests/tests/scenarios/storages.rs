@@ -30,7 +30,7 @@ impl Drop for LoopDevice {
 }
 
 /// A path on a host's own file system.
-fn on(lab: &TestLab, host: &str, name: &str) -> PathBuf {
+pub fn on(lab: &TestLab, host: &str, name: &str) -> PathBuf {
     lab.plan().node_dir(lab.plan().node(host).expect("a host")).join(name)
 }
 
