@@ -21,7 +21,7 @@ const LAST_WRITES_MAX: Duration = Duration::from_secs(20);
 /// Then the guests shut down while both hosts are in sync, and either host can start them.
 const POWER_FAILURE_MS: u64 = 20_000;
 
-/// What is known of a guest that is to run on another host.
+/// Whether a leaving host must still wait for a VM.
 enum Carrying {
     /// There is nothing left to wait for.
     Shown,

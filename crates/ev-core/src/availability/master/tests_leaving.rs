@@ -15,7 +15,7 @@ fn leaving(purpose: Purpose) -> Bench {
     bench
 }
 
-/// Lets time pass, and commits what is proposed for maintenance. The maintenance began at the time of day 1,000.
+/// Lets time pass, and commits the pool master's steps of maintenance. The fixtures stamp each command with 1,000 ms.
 fn pass(bench: &mut Bench, ms: u64) {
     for _ in 0..ms / 50 {
         bench.now_ms += 50;
