@@ -165,7 +165,7 @@ impl Am {
             return no(why);
         }
         if !self.vm().sends_memory() {
-            return no("the VM is not at level 3, and does not move");
+            return no(Wish::NOT_ASKED);
         }
         if !matches!(self.keeper.guest_state(), GuestState::Running { .. }) {
             return no("the guest does not run");

@@ -13,7 +13,7 @@ pub mod steps;
 mod switch;
 mod windows;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ev_pace::deadline;
 use ev_tests::{Stream, System, TestLab};
@@ -118,4 +118,20 @@ fn levels_change_under_a_running_guest_and_its_connection() {
     system.goes_on(&stream);
     system.wait("h2", "one host to be left", |view| view.level == 0 && view.standby.is_none());
     system.unnoticed(stream, &["h1", "h2"]);
+}
+
+#[test]
+fn a_level_that_is_raised_again_and_again_is_reached_as_quickly_each_time() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    // If these counted as failed attempts, the last one would come after 30 s.
+    for number in 1..=7 {
+        system.pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);
+        system.wait("h1", "the standby to be released", |view| view.level == 2 && view.memory.is_none());
+        system.pool.wait_in_sync("h1", system.vm, Duration::from_secs(60));
+        let start = Instant::now();
+        system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
+        assert!(start.elapsed() < deadline(Duration::from_secs(12)), "{number}: {:?}", start.elapsed());
+    }
+    system.unnoticed(stream, &["h1"]);
 }

@@ -66,6 +66,11 @@ pub enum Wish {
     No(String),
 }
 
+impl Wish {
+    /// The only reason against checkpoints that is no fault.
+    pub const NOT_ASKED: &str = "the VM is not at level 3, and does not move";
+}
+
 /// What the task tells the AM.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ActiveNotice {
