@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use ev_failpoint::{Failpoint, Step};
-use ev_lab::{Lab, LabName, LabOptions, Network, Node, NodeKind};
+use ev_lab::{DiskKind, Lab, LabName, LabOptions, Network, Node, NodeKind};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::changed_qemu::ChangedQemu;
@@ -136,6 +136,14 @@ impl TestLab {
             let seen = self.owners.seen();
             if fits(&seen) { Ok(seen) } else { Err(format!("the guest spoke from {seen:?}")) }
         })
+    }
+
+    /// A path for a further storage or a person's file on a host. A power cut loses what was not flushed there.
+    ///
+    /// # Panics
+    /// If there is no such host.
+    pub fn further(&self, host: &str, name: &str) -> PathBuf {
+        self.plan().mount_point(self.plan().node(host).expect("a host of the lab"), DiskKind::Further).join(name)
     }
 
     /// Signs that the hosts' bridges have made a loop in the VM network. The client has to send broadcasts meanwhile.

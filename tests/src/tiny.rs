@@ -94,6 +94,25 @@ impl TinyGuest {
         value_in(&answer).ok_or_else(|| ClientError::Answer { command, answer: answer.join(" ") })
     }
 
+    /// The values in the first `count` slots, each as [`Self::read`] gives it. `None`: the slot is damaged.
+    pub fn read_slots(&mut self, count: u64) -> Result<Vec<Option<Option<u64>>>, ClientError> {
+        let mut values = Vec::new();
+        for first in (0..count).step_by(ASKED_AT_ONCE) {
+            let slots = (first..count).take(ASKED_AT_ONCE);
+            let commands: String = slots.clone().map(|slot| format!("read {slot}\n")).collect();
+            self.reader.get_mut().write_all(commands.as_bytes())?;
+            for _ in slots {
+                values.push(value_in(&self.answer()?));
+            }
+        }
+        Ok(values)
+    }
+
+    /// Returns when the value is flushed to the slot.
+    pub fn write_slot(&mut self, slot: u64, value: u64) -> Result<(), ClientError> {
+        self.expect(&format!("write {slot} {value}"), "written").map(drop)
+    }
+
     /// Fills `count` MiB from `first` MiB on with the seed's bytes; they are flushed when this returns.
     pub fn fill(&mut self, first: u64, count: u64, seed: u64) -> Result<(), ClientError> {
         self.bulk(|guest| guest.expect(&format!("fill {first} {count} {seed}"), "filled").map(|_| ()))
@@ -138,21 +157,11 @@ impl Service for TinyGuest {
             number < BESIDE_LOAD.0 * SLOTS_PER_MIB,
             "a load of {number} writes comes to what others fill: end it earlier"
         );
-        self.expect(&format!("write {number} {number}"), "written").map(|_| ())
+        self.write_slot(number, number)
     }
 
     fn missing(&mut self, acknowledged: u64) -> Result<Vec<u64>, ClientError> {
-        let mut missing = Vec::new();
-        for first in (0..acknowledged).step_by(ASKED_AT_ONCE) {
-            let numbers = (first..acknowledged).take(ASKED_AT_ONCE);
-            let commands: String = numbers.clone().map(|number| format!("read {number}\n")).collect();
-            self.reader.get_mut().write_all(commands.as_bytes())?;
-            for number in numbers {
-                if value_in(&self.answer()?) != Some(Some(number)) {
-                    missing.push(number);
-                }
-            }
-        }
-        Ok(missing)
+        let found = (0..).zip(self.read_slots(acknowledged)?);
+        Ok(found.filter(|(number, value)| *value != Some(Some(*number))).map(|(number, _)| number).collect())
     }
 }

@@ -19,6 +19,7 @@ mod run;
 mod scenarios;
 mod second_qemu;
 mod setup;
+mod soak;
 mod speed;
 mod steps;
 mod tidy;
@@ -82,6 +83,15 @@ enum Command {
         #[arg(long, value_enum, default_value_t = bench::Output::Table)]
         output: bench::Output,
     },
+    /// Mix random operations with power cuts, dead drives and bad links, and check that nothing is lost
+    Soak {
+        /// No round begins after this time
+        #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+        minutes: u64,
+        /// Determines the operations and the faults
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+    },
     /// Measure speed, pauses and costs
     #[command(subcommand)]
     Bench(bench::Bench),
@@ -116,6 +126,7 @@ fn main() -> ExitCode {
         Command::Demo { kvm: true, rounds, .. } => demo::under_kvm(rounds),
         Command::Demo { rounds, lose_a_row, .. } => demo::run(rounds, lose_a_row),
         Command::Faults { words, level, output } => faults::run(&words, level, output),
+        Command::Soak { minutes, seed } => soak::run(minutes, seed),
         Command::Bench(bench) => bench::run(&bench),
         Command::Console => console::build(),
         Command::Pictures => demo::take_pictures(),

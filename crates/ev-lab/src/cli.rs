@@ -162,6 +162,8 @@ enum DiskName {
     System,
     /// The VMs' folders
     Storage,
+    /// Further storages, and files of your own
+    Further,
 }
 
 impl From<DiskName> for DiskKind {
@@ -169,6 +171,7 @@ impl From<DiskName> for DiskKind {
         match name {
             DiskName::System => DiskKind::System,
             DiskName::Storage => DiskKind::Storage,
+            DiskName::Further => DiskKind::Further,
         }
     }
 }

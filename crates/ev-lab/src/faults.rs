@@ -4,8 +4,8 @@ use rustix::process::Signal;
 
 use crate::error::LabError;
 use crate::lab::Lab;
-use crate::network::{self, Direction};
-use crate::plan::{DiskKind, Network, Node, NodeKind};
+use crate::network::{self, Direction, Flaw};
+use crate::plan::{DiskKind, Network, Node};
 use crate::process;
 use crate::storage::{self, RepairKind};
 
@@ -24,7 +24,26 @@ impl Lab {
         network::cut(self.plan(), first, second, &networks, way)
     }
 
-    /// Ends all cuts.
+    /// Lets the switch drop some frames of a network, until [`Lab::heal`].
+    pub fn spoil(&self, network: Network, flaw: Flaw) -> Result<(), LabError> {
+        network::spoil(self.plan(), network, flaw)
+    }
+
+    /// Sets the MTU of a machine in a network, until the machine is switched off.
+    pub fn set_mtu(&self, name: &str, network: Network, bytes: u16) -> Result<(), LabError> {
+        let node = self.running(name)?;
+        self.on_network(node, network)?;
+        network::set_mtu(self.plan(), node, network, bytes)
+    }
+
+    /// Takes a machine's address in a network away, or gives it back.
+    pub fn set_address(&self, name: &str, network: Network, has_it: bool) -> Result<(), LabError> {
+        let node = self.running(name)?;
+        self.on_network(node, network)?;
+        network::set_address(self.plan(), node, network, has_it)
+    }
+
+    /// Ends all cuts and flaws.
     pub fn heal(&self) -> Result<(), LabError> {
         network::heal(self.plan())
     }
@@ -52,38 +71,38 @@ impl Lab {
 
     /// From now on, every access to the disk fails with an I/O error.
     pub fn fail_disk(&self, name: &str, disk: DiskKind) -> Result<(), LabError> {
-        storage::fail(self.plan(), self.running_host(name)?, disk)
+        storage::fail(self.plan(), self.with_disk(name, disk)?, disk)
     }
 
     /// Puts the failed disk back, or a blank one in its place.
     pub fn repair_disk(&self, name: &str, disk: DiskKind, kind: RepairKind) -> Result<(), LabError> {
-        let node = self.running_host(name)?;
+        let node = self.with_disk(name, disk)?;
         storage::repair(self.plan(), node, disk, kind, self.record().storage_bytes)
     }
 
     /// Unmounts the disk; [`Lab::repair_disk`] mounts it again.
     pub fn unmount_disk(&self, name: &str, disk: DiskKind) -> Result<(), LabError> {
-        storage::unmount(self.plan(), self.running_host(name)?, disk)
+        storage::unmount(self.plan(), self.with_disk(name, disk)?, disk)
     }
 
     /// From now on the disk answers no write: programs that write to it wait.
     pub fn hang_disk(&self, name: &str, disk: DiskKind) -> Result<(), LabError> {
-        storage::hang(self.plan(), self.running_host(name)?, disk)
+        storage::hang(self.plan(), self.with_disk(name, disk)?, disk)
     }
 
     /// The disk that hung answers everything, and works again.
     pub fn answer_disk(&self, name: &str, disk: DiskKind) -> Result<(), LabError> {
-        storage::answer(self.plan(), self.running_host(name)?, disk)
+        storage::answer(self.plan(), self.with_disk(name, disk)?, disk)
     }
 
     /// Fills the disk up to `leave` bytes.
     pub fn fill_disk(&self, name: &str, disk: DiskKind, leave: u64) -> Result<(), LabError> {
-        storage::fill(self.plan(), self.running_host(name)?, disk, leave)
+        storage::fill(self.plan(), self.with_disk(name, disk)?, disk, leave)
     }
 
     /// Takes away what [`Lab::fill_disk`] put there.
     pub fn unfill_disk(&self, name: &str, disk: DiskKind) -> Result<(), LabError> {
-        storage::unfill(self.plan(), self.running_host(name)?, disk)
+        storage::unfill(self.plan(), self.with_disk(name, disk)?, disk)
     }
 
     /// SIGKILL to the processes of one program on a machine; how many there were.
@@ -91,12 +110,9 @@ impl Lab {
         Ok(process::signal(&self.cgroup(self.running(name)?), program, Signal::KILL))
     }
 
-    fn running_host(&self, name: &str) -> Result<&Node, LabError> {
+    fn with_disk(&self, name: &str, disk: DiskKind) -> Result<&Node, LabError> {
         let node = self.running(name)?;
-        match node.kind {
-            NodeKind::Host => Ok(node),
-            NodeKind::QuorumServer | NodeKind::Client => Err(LabError::NotAHost { name: node.name.clone() }),
-        }
+        if node.disks().contains(&disk) { Ok(node) } else { Err(LabError::NotAHost { name: node.name.clone() }) }
     }
 
     fn on_network(&self, node: &Node, network: Network) -> Result<(), LabError> {

@@ -17,7 +17,7 @@ mod tool;
 
 pub use error::LabError;
 pub use lab::{Lab, LabOptions, NodeStatus, default_dir};
-pub use network::Direction;
+pub use network::{Direction, Flaw};
 pub use plan::{DiskKind, LabName, Network, Node, NodeKind, NodeName, Plan};
 pub use power::PowerState;
 pub use process::Process;

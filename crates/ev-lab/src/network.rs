@@ -15,6 +15,17 @@ pub enum Direction {
     FirstToSecond,
 }
 
+/// What is wrong with a network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Flaw {
+    /// The switch drops frames that are larger than those of plain Ethernet.
+    NoJumboFrames,
+    /// The switch drops this percentage of all frames.
+    Loss(u8),
+    /// A firewall drops TCP to this port and to all higher ones that a program can choose for itself.
+    PortsFrom(u16),
+}
+
 /// The switch's rule table; its only chain holds a rule per cut.
 const CUT_TABLE: &str = "add table bridge cuts\n\
                          add chain bridge cuts forward { type filter hook forward priority 0; }\n";
@@ -124,7 +135,34 @@ fn cut_rules(first: &Node, second: &Node, networks: &[Network], way: Direction) 
         .collect()
 }
 
-/// Ends all cuts.
+/// Lets the switch drop some frames of a network.
+pub fn spoil(plan: &Plan, network: Network, flaw: Flaw) -> Result<(), LabError> {
+    let frames = match flaw {
+        Flaw::NoJumboFrames => "meta length gt 1500".to_owned(),
+        Flaw::Loss(percent) => format!("numgen random mod 100 lt {percent}"),
+        Flaw::PortsFrom(port) => format!("tcp dport {port}-32767"),
+    };
+    nft(plan, &format!("add rule bridge cuts forward iifname \"{}-*\" {frames} counter drop\n", network.interface()))
+}
+
+/// Sets the MTU of a machine's interface and of its port. The interface then sends each frame by itself, as a cable carries them.
+pub fn set_mtu(plan: &Plan, node: &Node, network: Network, bytes: u16) -> Result<(), LabError> {
+    let bytes = bytes.to_string();
+    let set = |namespace: &str, name: &str| {
+        run("ip", &["-n", namespace, "link", "set", "dev", name, "mtu", &bytes, "gso_max_segs", "1"]).map(drop)
+    };
+    set(&plan.switch_namespace(), &node.port(network))?;
+    set(&plan.namespace(node), network.interface())
+}
+
+/// Gives a machine its address in a network, or takes the address away.
+pub fn set_address(plan: &Plan, node: &Node, network: Network, has_it: bool) -> Result<(), LabError> {
+    let Some(address) = node.address(network) else { return Ok(()) };
+    let (verb, address) = (if has_it { "add" } else { "del" }, format!("{address}/24"));
+    run("ip", &["-n", &plan.namespace(node), "addr", verb, &address, "dev", network.interface()]).map(drop)
+}
+
+/// Ends all cuts and flaws.
 pub fn heal(plan: &Plan) -> Result<(), LabError> {
     nft(plan, "flush chain bridge cuts forward\n")
 }

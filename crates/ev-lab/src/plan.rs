@@ -107,7 +107,7 @@ pub enum NodeKind {
     Client,
 }
 
-/// The two disks of a host.
+/// The disks of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DiskKind {
@@ -115,15 +115,18 @@ pub enum DiskKind {
     System,
     /// The folders of the VMs: replicas and their metadata.
     Storage,
+    /// For further storages, and for files of a person.
+    Further,
 }
 
 impl DiskKind {
-    pub const ALL: [DiskKind; 2] = [DiskKind::System, DiskKind::Storage];
+    pub const ALL: [DiskKind; 3] = [DiskKind::System, DiskKind::Storage, DiskKind::Further];
 
     fn image_name(self) -> &'static str {
         match self {
             DiskKind::System => "system.img",
             DiskKind::Storage => "storage.img",
+            DiskKind::Further => "further.img",
         }
     }
 }
@@ -239,6 +242,7 @@ impl Plan {
         match disk {
             DiskKind::System => self.state_dir(node),
             DiskKind::Storage => self.state_dir(node).join("vms"),
+            DiskKind::Further => self.node_dir(node).join("further"),
         }
     }
 

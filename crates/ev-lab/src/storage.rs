@@ -39,7 +39,7 @@ pub fn create_disks(plan: &Plan, node: &Node, storage_bytes: u64) -> Result<(), 
 fn size(disk: DiskKind, storage_bytes: u64) -> u64 {
     match disk {
         DiskKind::System => SYSTEM_BYTES,
-        DiskKind::Storage => storage_bytes,
+        DiskKind::Storage | DiskKind::Further => storage_bytes,
     }
 }
 
@@ -96,6 +96,7 @@ pub fn lose_power(plan: &Plan, node: &Node) -> Result<(), LabError> {
         shut_down(&plan.mount_point(node, *disk))?;
     }
     unmount_below(&plan.state_dir(node))?;
+    unmount_below(&plan.mount_point(node, DiskKind::Further))?;
     unmount_below(&plan.run_dir(node))?;
     node.disks().iter().try_for_each(|disk| release(&plan.image(node, *disk)))
 }

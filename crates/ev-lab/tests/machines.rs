@@ -127,7 +127,7 @@ fn a_failed_disk_answers_with_errors_until_it_is_repaired() {
     );
     lab.repair_disk("h1", DiskKind::Storage, RepairKind::Blank).expect("replaces it");
     assert!(!file.exists());
-    assert!(matches!(lab.fail_disk("q1", DiskKind::System), Err(LabError::NotAHost { .. })));
+    assert!(matches!(lab.fail_disk("q1", DiskKind::Storage), Err(LabError::NotAHost { .. })));
 }
 
 #[test]

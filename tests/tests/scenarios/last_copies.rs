@@ -9,7 +9,6 @@ use ev_lab::{DiskKind, RepairKind};
 use ev_tests::{Pool, Protected, TestLab, eventually};
 
 use crate::snapshots::{copy, snapshots};
-use crate::storages::on;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// A host that may delete files does so within this time.
@@ -33,7 +32,7 @@ fn protected_vm(pool: Pool<'_>, more: &[&str]) -> VmView {
 #[test]
 fn a_vm_whose_drive_has_not_returned_keeps_the_other_host_when_its_protection_ends() {
     let lab = TestLab::up(2, 1);
-    let (pool, fast) = (Pool::create(&lab), on(&lab, "h1", "fast"));
+    let (pool, fast) = (Pool::create(&lab), lab.further("h1", "fast"));
     fs::create_dir(&fast).unwrap();
     pool.ok("h1", &["storage-add", "fast", "--path", &fast.display().to_string(), "--host", "h1"]);
     let vm = protected_vm(pool, &["--disk", "64M", "--storage", "fast"]);
@@ -100,7 +99,7 @@ fn a_snapshot_survives_a_replaced_drive_and_the_end_of_its_other_host() {
 #[test]
 fn a_persons_outdated_file_is_given_back_only_by_force_and_the_newest_data_stays() {
     let lab = TestLab::up(2, 1);
-    let (pool, own) = (Pool::create(&lab), on(&lab, "h1", "db.raw"));
+    let (pool, own) = (Pool::create(&lab), lab.further("h1", "db.raw"));
     fs::write(&own, vec![7; 8 << 20]).unwrap();
     let place = format!("h1:{}", own.display());
     pool.ok("h1", &["pool-set", "--keep-deleted", "0"]);
@@ -135,7 +134,7 @@ fn a_persons_outdated_file_is_given_back_only_by_force_and_the_newest_data_stays
 #[test]
 fn a_persons_file_that_was_changed_after_the_protection_had_ended_is_copied_anew() {
     let lab = TestLab::up(2, 1);
-    let (pool, own) = (Pool::create(&lab), on(&lab, "h2", "db.raw"));
+    let (pool, own) = (Pool::create(&lab), lab.further("h2", "db.raw"));
     fs::write(&own, vec![0; 8 << 20]).unwrap();
     let place = format!("h2:{}", own.display());
     protected_vm(pool, &["--disk", "8M", "--replica", &place]);

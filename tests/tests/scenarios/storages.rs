@@ -1,7 +1,7 @@
 //! Disks on storages, devices and files that existed before: mirrored, taken over, away and back, and never overwritten by mistake.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -29,16 +29,12 @@ impl Drop for LoopDevice {
     }
 }
 
-/// A path on a host's own file system.
-pub fn on(lab: &TestLab, host: &str, name: &str) -> PathBuf {
-    lab.plan().node_dir(lab.plan().node(host).expect("a host")).join(name)
-}
-
 #[test]
 fn a_vm_on_a_device_and_a_storage_survives_takeovers_and_a_storage_that_is_away() {
     let lab = TestLab::up(2, 1);
-    let device = LoopDevice::new(&on(&lab, "h1", "device"), 256 << 20);
-    let fast = on(&lab, "h2", "fast");
+    let device =
+        LoopDevice::new(&lab.plan().node_dir(lab.plan().node("h1").expect("a host")).join("device"), 256 << 20);
+    let fast = lab.further("h2", "fast");
     fs::create_dir(&fast).expect("a new folder");
     let pool = Pool::create(&lab);
     pool.ok("h1", &["storage-add", "fast", "--path", &fast.display().to_string(), "--host", "h2"]);
@@ -91,7 +87,7 @@ fn content(seed: u8) -> Vec<u8> {
 #[test]
 fn a_disk_with_data_becomes_a_protected_vm_and_the_wrong_direction_is_refused() {
     let lab = TestLab::up(2, 1);
-    let (source, target) = (on(&lab, "h1", "db.raw"), on(&lab, "h2", "db.raw"));
+    let (source, target) = (lab.further("h1", "db.raw"), lab.further("h2", "db.raw"));
     let (data, old) = (content(1), content(0x80));
     fs::write(&source, &data).and_then(|()| fs::write(&target, &old)).expect("there is room");
     let pool = Pool::create(&lab);
@@ -127,7 +123,7 @@ fn a_disk_with_data_becomes_a_protected_vm_and_the_wrong_direction_is_refused() 
     pool.ok("h1", &["pool-set", "--copy-rate", "0"]);
     pool.ok("h1", &["vm-protect", "db", "--level", "2", "--wait"]);
     assert!(fs::read(&target).expect("it is there") == data, "the content is on both sides");
-    let (more, more_data) = (on(&lab, "h1", "more.raw"), content(0x40));
+    let (more, more_data) = (lab.further("h1", "more.raw"), content(0x40));
     fs::write(&more, &more_data).expect("there is room");
     pool.ok("h1", &["disk-add", "db", "--existing-disk", &format!("h1:{}", more.display())]);
     pool.ok("h1", &["vm-sync", "db", "--wait"]);

@@ -1,0 +1,21 @@
+//! `cargo xtask soak`: random operations and faults against the real programs. The run itself is `tests/src/bin/ev-soak/`.
+
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::run::show;
+use crate::steps::step;
+use crate::{ci, guests, setup, speed};
+
+/// Sets up, builds, and runs rounds until the time is over. Fails at the first check that does not hold.
+pub fn run(minutes: u64, seed: u64) -> Result<()> {
+    setup::run()?;
+    guests::make_small()?;
+    let programs = ci::build_release(&["ev-soak"])?;
+    let slowness = speed::slowness()?;
+    let mut soak = Command::new(programs.join("ev-soak"));
+    soak.args([minutes, seed].map(|number| number.to_string())).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
+    step("mixing random operations with faults", minutes * 60 + 60, || show(&mut soak))
+        .with_context(|| format!("to make the same choices again: cargo xtask soak --minutes {minutes} --seed {seed}"))
+}
