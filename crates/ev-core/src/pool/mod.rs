@@ -2,7 +2,7 @@
 //!
 //! `state` says what it holds, `command` what can be asked, `apply` which function then does it, `refusal` why not. Each kind of object has a file with its
 //! fields, its rules and its limits: `members`, `maintenance`, `networks`, `storages`, `tokens`, `settings`, `vms`, `labels`, `snapshots`, `jobs`, `receivers`, `web`,
-//! `other_pools`, `alerts`, `events` (with their texts in `alert_kind` and `event_kind`). `author` says who asked. A new kind of object is a new file, a
+//! `other_pools`, `alerts`, `events` (with their texts in `alert_kind`, `alert_cure`, `alert_story` and `event_kind`). `author` says who asked. A new kind of object is a new file, a
 //! field of [`PoolState`], and a line for each command.
 //!
 //! Rules that concern several kinds: `authority` says which changes of a VM's record are allowed, `hardware` when a guest gets or loses a device,
@@ -11,6 +11,7 @@
 //! wrote a command, `alone` what remains when a host continues without the others, `second_factor` which codes a user signs in with, `once` which
 //! requests were carried out already. Times and random identities come inside the commands: applying reads no clock.
 
+mod alert_cure;
 mod alert_kind;
 mod alerts;
 mod alone;

@@ -1,0 +1,182 @@
+//! Says what a person should do about each kind of alert.
+
+use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
+use super::compared::Compared;
+use super::maintenance::Purpose;
+use crate::ids::VmId;
+
+const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \
+                                --isolation-address";
+const AUDIT_ACTION: &str = "free space in this folder, or repair its disk. The host tries again every 10 s";
+const FEATURE_ACTION: &str = "undo the change of firmware, microcode or kernel on this host (ev check shows whether KVM works). Or \
+                              give each VM another model (ev vm-set NAME --cpu best), and restart it";
+const KVM_ACTION: &str = "check the load and the kernel log of this host. It repeats the trial every minute";
+const REDUNDANCY_ACTION: &str = "start the other host again, or repair its disk. The disks are then copied automatically (ev \
+                                 vm-sync shows the progress)";
+/// Each of both hosts has data that the other one lacks, so only a person can decide.
+const FORK_ACTION: &str = "decide which host has the right data. On the other one, run ev vm-shutdown --all, ev host-leave \
+                           --end-pool and ev host-join. It keeps its disks, and ev alert-list then says how to use them";
+
+impl AlertKind {
+    /// What a person should do about it. `object` is the name of the host or VM that the alert is about.
+    #[must_use]
+    pub fn action(&self, object: &str) -> String {
+        match self {
+            Self::HostDown { .. } => "check its power and its network cables".into(),
+            Self::HostAwaited { .. } => format!(
+                "check its power and its network cables. It comes back automatically. If it is lost for good: ev \
+                 host-remove {object} --force"
+            ),
+            Self::IsolationAddressSilent { .. } => ISOLATION_ACTION.into(),
+            Self::PoolForked { .. } | Self::VmForked { .. } => FORK_ACTION.into(),
+            Self::HostOutOfService { purpose, .. } => return_action(*purpose, object),
+            Self::NetworkSilent { .. } => {
+                "check this network's cables, switches and addresses (ev host-list shows the silent paths)".into()
+            }
+            Self::NoPoolMaster { .. } => "start the members that don't answer, or repair the network to them".into(),
+            Self::HostsSilent => "check the hosts' power, and the network between them and the quorum server".into(),
+            Self::MemberStopped { .. } => {
+                "do what the message says. Until then, this host shows an old state of the pool".into()
+            }
+            Self::NoQuorumServer => "add a quorum server on a third machine (ev quorum-add)".into(),
+            Self::QuorumServerSilent { .. } => "start the quorum server again, or check the network to it".into(),
+            Self::TokenWithoutEnd { id, .. } => format!(
+                "make a new token, which ends after some time (ev token-create), and use it instead. Then revoke this \
+                 one: ev token-revoke {id}"
+            ),
+            Self::TokenEnds { .. } => {
+                "make a new token (ev token-create), and give it to the programs that use this one".into()
+            }
+            Self::TokenEnded { id, .. } => {
+                format!("make a new token for them (ev token-create), and remove this one: ev token-revoke {id}")
+            }
+            Self::CertificateEnds | Self::CertificateEnded | Self::CertificateKeyKnown => self.renewal().into(),
+            Self::ReceiverAway { receiver, .. } => format!(
+                "check the server that the message names, or change the receiver (ev notify-add). Then try it: ev notify-test {receiver}"
+            ),
+            Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
+            Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
+            Self::KvmTrialFails { .. } => KVM_ACTION.into(),
+            Self::StorageAway { .. } => {
+                "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all".into()
+            }
+            Self::StorageLow { snapshots, .. } => storage_action(snapshots),
+            Self::DisksPutAside { host_name, folder, .. } => format!(
+                "to use them, make a VM of them on {host_name}: ev vm-import NAME {folder}/disk-0.raw. \
+                 If nobody needs them, remove the folder; that deletes them for good"
+            ),
+            Self::UplinkDown { uplink, through, .. } => uplink_action(uplink, through.is_some(), object),
+            Self::VmFailing { .. } => "see ev vm-show and the log of QEMU on its host".into(),
+            Self::VmStuck { .. } => {
+                "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
+                 automatically"
+                    .into()
+            }
+            Self::HostsLeftBehind { left, .. } => left.action().into(),
+            Self::DisksOutOfReach { .. } => {
+                "start that host again. Only if it is lost for good, restore an older state, without the newest \
+                 writes: ev vm-revert"
+                    .into()
+            }
+            Self::NoRedundancy { .. } => REDUNDANCY_ACTION.into(),
+            Self::MemoryNotHeld { lack, .. } => lack.action().into(),
+            Self::VmTrouble { .. } => "see ev vm-show and ev disk-show".into(),
+            Self::RoomMissing { host_name, .. } => format!(
+                "free space on {host_name}, or make its file system larger. The VM then continues automatically, \
+                 without a restart"
+            ),
+            Self::ReplicasDiffer { outcome, index, .. } => difference_action(outcome, *index, object),
+            Self::BlocksReplaced { vm, index, host_name, .. } => replaced_action(*vm, *index, host_name, object),
+        }
+    }
+
+    /// What to do about the pool's own certificate.
+    fn renewal(&self) -> &'static str {
+        if *self == Self::CertificateKeyKnown {
+            "have the certificate revoked, get one with a new key, and give it to the pool: ev certificate-set"
+        } else {
+            "get a new certificate, and give it to the pool: ev certificate-set. Without one, remove the old one: ev \
+             certificate-remove"
+        }
+    }
+}
+
+impl Left {
+    fn action(self) -> &'static str {
+        match self {
+            Self::Nothing => {
+                "if that host still exists, let it join the pool again (ev host-join). It keeps the disks, and ev \
+                 alert-list then says how to use them. After that, delete this VM"
+            }
+            Self::OlderState => {
+                "if that host still exists, let it join the pool again (ev host-join). It keeps the disks, and ev \
+                 alert-list then says how to use them. If that host is lost for good, restore the older state: \
+                 ev vm-revert"
+            }
+            Self::NewestState => "give the VM a new second host: ev vm-protect",
+        }
+    }
+}
+
+impl MemoryLack {
+    fn action(&self) -> &'static str {
+        match self {
+            Self::BeingSent(_) => {
+                "wait until the copy is complete (ev vm-show shows the state). If it does not end, check the links \
+                 between the hosts (ev host-list)"
+            }
+            Self::Off(_) => "remove the cause named above; protection then resumes automatically (ev vm-show)",
+            Self::Missing(_) => {
+                "check the links between the hosts (ev host-list). Protection then resumes automatically (ev vm-show)"
+            }
+        }
+    }
+}
+
+fn uplink_action(uplink: &str, is_carried: bool, host: &str) -> String {
+    if is_carried {
+        format!("check the cable and the switch port of {uplink} on {host}. The VMs then use it again automatically")
+    } else {
+        format!(
+            "do what the message says, or check the cable and the switch port of {uplink} on {host} (ev network-list \
+             shows all uplinks)"
+        )
+    }
+}
+
+fn return_action(purpose: Purpose, host: &str) -> String {
+    match purpose {
+        Purpose::Maintenance => {
+            format!("when the work is done, put it back into service: ev host-maintenance {host} --end")
+        }
+        Purpose::Reboot => "wait until it has started again. It then returns to service automatically".to_owned(),
+        Purpose::PowerOff => "switch it on. It then returns to service automatically".to_owned(),
+    }
+}
+
+fn storage_action(snapshots: &[LargeSnapshot]) -> String {
+    let delete = |LargeSnapshot { vm, name, mib }: &LargeSnapshot| {
+        format!(". To free {mib} MiB: ev snapshot-delete {vm} {name}")
+    };
+    let deletions: String = snapshots.iter().map(delete).collect();
+    format!("free space on this host, or make its file system larger{deletions}")
+}
+
+fn replaced_action(vm: VmId, index: usize, host: &str, name: &str) -> String {
+    format!(
+        "if the guest's data is correct, remove this file on {host}: vms/{vm}/disk-{index}.raw.replaced in the state \
+         folder (/var/lib/evenkeel). If the old blocks were the right ones, restore them: ev disk-put-back {name} \
+         --host {host}"
+    )
+}
+
+fn difference_action(outcome: &Compared, index: usize, vm: &str) -> String {
+    if outcome.is_repaired() {
+        return format!("compare them again: ev disk-verify {vm} --wait");
+    }
+    format!(
+        "find the host whose storage has errors (kernel log, smartctl). Then copy the blocks of the other host: \
+         ev disk-verify {vm} --disk {index} --repair-from HOST. A VM at Level 3 needs Level 2 for that: ev vm-protect {vm} \
+         --level 2"
+    )
+}
