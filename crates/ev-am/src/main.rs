@@ -40,10 +40,7 @@ fn main() -> anyhow::Result<()> {
     let options = Options::parse();
     // The guest's disks are for root alone. QEMU gets the files that it needs as open descriptors.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-    let filter = tracing_subscriber::EnvFilter::try_from_default_env().unwrap_or_else(|_| "info".into());
-    // A log that can't be written (a full or failed disk) is no reason to end: without this, it would be a panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).log_internal_errors(false);
-    log.with_ansi(false).init();
+    let _log = ev_log::start("info", std::io::stderr());
     if options.give_back {
         return give_back::run(&options.config);
     }
