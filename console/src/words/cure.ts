@@ -24,6 +24,13 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "audit-trail-fails":
     case "processor-feature-lost":
     case "kvm-trial-fails":
+    case "daemon-silent":
+    case "system-disk-fails":
+    case "vote-missing":
+    case "link-ports-blocked":
+    case "firewall-drops-frames":
+    case "guests-emulated":
+    case "snapshots-lacking":
       return look("hosts", object);
     case "storage-low": {
       // The VM whose snapshot takes the most space there.
@@ -33,10 +40,13 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "no-pool-master":
       return { name: "See who is silent", address: pageOf("hosts") };
     case "pool-forked":
+    case "network-faulty":
       return { name: "Look at the hosts", address: pageOf("hosts") };
     case "isolation-address-silent":
       return { name: "Change the isolation address", address: pageOf("settings", "machines") };
     case "no-quorum-server":
+    case "quorum-server-slow":
+    case "quorum-server-in-pool":
       return { name: "Add a quorum server", address: pageOf("settings", "machines") };
     case "token-without-end":
     case "token-ends":
@@ -49,6 +59,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "receiver-away":
       return { name: "Change the receiver", address: pageOf("settings", "notifications") };
     case "uplink-down":
+    case "uplink-managed":
       return { name: "Look at the networks", address: pageOf("settings", "networks") };
     case "vm-failing":
       return { name: "See what happened", address: pageOf("vms", object, "events") };

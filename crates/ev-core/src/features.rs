@@ -20,7 +20,8 @@ use serde::{Deserialize, Serialize};
 ///   their maintenance, VMs that get their labels and their start in the step that creates them, and an end for the
 ///   return of a VM to a snapshot.
 /// - 9 (2026-12): processor models with a version and features, and their change, replicas that are kept until another
-///   copy is proved, hosts that leave only when their VMs run elsewhere, and a way out of a failed return to a snapshot.
+///   copy is proved, hosts that leave only when their VMs run elsewhere, a way out of a failed return to a snapshot,
+///   snapshots that are fetched again or taken without freezing, and proxies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -117,6 +118,12 @@ impl FeatureLevel {
     pub const CARRIED_VMS: Self = Self(9);
     /// Hosts check their copies before a VM goes back to a snapshot. If the return fails, it can go to another snapshot.
     pub const CHANGED_REVERTS: Self = Self(9);
+    /// A host fetches the snapshots that it lacks.
+    pub const FETCHED_SNAPSHOTS: Self = Self(9);
+    /// Webhooks and watch URLs can be reached through a proxy.
+    pub const PROXIES: Self = Self(9);
+    /// A snapshot can be taken without freezing the guest's file systems.
+    pub const UNFROZEN_SNAPSHOTS: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let [`crate::pool::Command::needs`] name the new level there.
     pub const SUPPORTED: Self = Self(9);

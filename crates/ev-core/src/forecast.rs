@@ -6,6 +6,7 @@ use crate::authority::Power;
 use crate::availability::master::Path;
 use crate::ids::{HostId, MemberId, NetworkId};
 use crate::pool::{AlertKind, MemberKind, PoolState};
+use crate::troubles::PathFault;
 use crate::vm::{Desired, Level, Vm};
 
 /// The network between all members.
@@ -19,6 +20,16 @@ pub struct Now<'a> {
     pub voters: &'a BTreeSet<MemberId>,
     /// Members that answer.
     pub online: &'a BTreeSet<MemberId>,
+}
+
+impl Now<'_> {
+    fn gets_vote_of(self, member: MemberId) -> bool {
+        self.voters.contains(&member) && self.state.gets_vote_of(member)
+    }
+
+    fn votes_of(self, members: &BTreeSet<MemberId>) -> usize {
+        members.iter().filter(|member| self.gets_vote_of(**member)).count()
+    }
 }
 
 /// Something that can fail.
@@ -103,16 +114,21 @@ impl<'a> After<'a> {
             Failure::Host(member) | Failure::QuorumServer(member) => Some(member),
             Failure::Storage(_) | Failure::Network(_) | Failure::Management(_) | Failure::VmNetwork(..) => None,
         };
-        let left = now.online.iter().filter(|member| Some(**member) != lost);
+        // A VM continues on its other host only with a majority, so a quorum server inside it can't help.
+        let is_inside = |member: MemberId| {
+            let vm = now.state.vm_of_quorum_server(member).and_then(|vm| now.state.vms.get(&vm));
+            vm.and_then(|vm| vm.authority.active).is_some_and(|host| failure == Failure::Host(host))
+        };
+        let left = now.online.iter().filter(|member| Some(**member) != lost && !is_inside(**member));
         let left: BTreeMap<MemberId, BTreeSet<Path>> =
             left.map(|member| (*member, paths(now, Some(failure), *member))).collect();
-        let masters = now.state.hosts().filter(|host| now.voters.contains(&host.id));
+        let masters = now.state.hosts().filter(|host| now.gets_vote_of(host.id));
         let groups = masters.filter_map(|master| {
             let own = left.get(&master.id)?;
             let is_reached = |member: &MemberId, paths| *member == master.id || !own.is_disjoint(paths);
             Some(left.iter().filter(|(member, paths)| is_reached(member, paths)).map(|(member, _)| *member).collect())
         });
-        let group = groups.max_by_key(|group: &BTreeSet<_>| (group.intersection(now.voters).count(), group.len()));
+        let group = groups.max_by_key(|group: &BTreeSet<_>| (now.votes_of(group), group.len()));
         Self { now, failure, group: group.unwrap_or_default() }
     }
 
@@ -148,6 +164,15 @@ impl<'a> After<'a> {
             (_, Level::Unprotected) => Fate::Stops,
         };
         Some(Outlook { fate, why, until, is_less_than_promised: fate < promised, is_cut_off })
+    }
+
+    /// Whether the pool still has a pool master then.
+    #[must_use]
+    pub fn can_decide(&self) -> bool {
+        let votes = self.now.votes_of(&self.group);
+        let continues_alone =
+            votes > 0 && matches!(self.failure, Failure::Host(host) if self.now.state.survives_loss_of(host));
+        votes * 2 > self.now.voters.len() || continues_alone
     }
 
     fn name(&self, member: MemberId) -> String {
@@ -186,16 +211,13 @@ impl<'a> After<'a> {
     fn without_members(&self, vm: &Vm) -> Verdict {
         let now = self.now;
         let left = |member: &MemberId| self.group.contains(member);
-        let votes = now.voters.intersection(&self.group).count();
         let needs_no_vote = vm.level == Level::Unprotected
             && vm
                 .authority
                 .active
                 .is_some_and(|host| now.online.contains(&host) && self.failure != Failure::Host(host));
-        let continues_alone =
-            votes > 0 && matches!(self.failure, Failure::Host(host) if now.state.survives_loss_of(host));
-        if votes * 2 <= now.voters.len() && !continues_alone {
-            return if needs_no_vote { without_vote() } else { self.without_majority(votes) };
+        if !self.can_decide() {
+            return if needs_no_vote { without_vote() } else { self.without_majority(now.votes_of(&self.group)) };
         }
         let has_disks = vm
             .config
@@ -228,7 +250,8 @@ impl<'a> After<'a> {
         let why = format!("only {votes} of {all} voting members would be left together, which is no majority");
         let until = match self.failure {
             Failure::Host(_) | Failure::QuorumServer(_) => {
-                let silent = self.now.voters.difference(&self.group).map(|voter| self.name(*voter));
+                let is_missing = |voter: &&MemberId| !self.group.contains(voter) || !self.now.gets_vote_of(**voter);
+                let silent = self.now.voters.iter().filter(is_missing).map(|voter| self.name(*voter));
                 format!("{} is back", silent.collect::<Vec<_>>().join(" or "))
             }
             Failure::Storage(_) | Failure::Network(_) | Failure::Management(_) | Failure::VmNetwork(..) => {
@@ -268,7 +291,9 @@ fn paths(now: Now<'_>, failure: Option<Failure>, member: MemberId) -> BTreeSet<P
     let works = |path: &Path| {
         let is_cut = failure == Some(Failure::Network(*path))
             || *path == MANAGEMENT && failure == Some(Failure::Management(member));
-        !is_cut && !now.state.alerts.contains_key(&silent(*path).key())
+        // A path that only loses some packets still carries votes and disks.
+        let carries = now.state.fault_of_path(member, path.0).is_none_or(|fault| fault == PathFault::Loss);
+        !is_cut && carries && !now.state.alerts.contains_key(&silent(*path).key())
     };
     all.filter(works).collect()
 }

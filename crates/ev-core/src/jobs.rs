@@ -298,6 +298,7 @@ mod tests {
             accelerator: None,
             level3: None,
             troubles: Vec::new(),
+            addresses: Vec::new(),
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         }

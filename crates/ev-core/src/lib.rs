@@ -32,5 +32,6 @@ pub mod scrub;
 pub mod snapshots;
 pub mod time;
 pub mod tolerant;
+pub mod troubles;
 pub mod vm;
 pub mod votes;

@@ -4,6 +4,8 @@
 //! The pool master may be older than the AM. A state that it does not know must not cost the guest its lease: each enum here has a
 //! default that stands for "not known to this version".
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::authority::Power;
@@ -350,6 +352,9 @@ pub struct AmReport {
     /// The feature level of the Availability Manager's program. This program can be older than the daemon on the same host.
     #[serde(default)]
     pub features: FeatureLevel,
+    /// The IP addresses that the guest was seen to use.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
 }
 
 impl AmReport {

@@ -141,6 +141,17 @@ kinds! { ALERTS, of_alert(AlertKind):
     146 AuditTrailFails "A host can't write its audit trail."
     147 ProcessorFeatureLost "A host's processor lacks a feature that the processor model of a VM has."
     148 KvmTrialFails "A trial guest does not finish under KVM on a host that has had KVM."
+    149 DaemonSilent "The daemon of a host is silent, and the VMs of that host run."
+    150 SystemDiskFails "The system disk of a host or quorum server is full, hangs or fails."
+    151 VoteMissing "A host or quorum server answers, but its vote does not count."
+    152 QuorumServerSlow "A quorum server answers slowly."
+    153 QuorumServerInPool "A quorum server runs in a VM of its own pool."
+    154 NetworkFaulty "A network between hosts loses packets, drops large ones, or blocks a port."
+    155 LinkPortsBlocked "The ports for the disks and the memory of VMs are blocked."
+    156 FirewallDropsFrames "The firewall of a host drops the frames of its VMs."
+    157 UplinkManaged "A network manager configures an uplink of a host."
+    158 GuestsEmulated "VMs run on a host without KVM."
+    159 SnapshotsLacking "A host lacks copies of snapshots."
 }
 
 /// The number of the notification that tells of an event.

@@ -4,9 +4,12 @@ use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
 use super::compared::Compared;
 use super::maintenance::Purpose;
 use crate::ids::VmId;
+use crate::troubles::{About, DiskFault, PathFault};
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \
                                 --isolation-address";
+const NEARER_ACTION: &str = "check the load of the quorum server, and the network to it. If it is far away, add a nearer one \
+                             (ev quorum-add), and remove this one";
 const AUDIT_ACTION: &str = "free space in this folder, or repair its disk. The host tries again every 10 s";
 const FEATURE_ACTION: &str = "undo the change of firmware, microcode or kernel on this host (ev check shows whether KVM works). Or \
                               give each VM another model (ev vm-set NAME --cpu best), and restart it";
@@ -22,11 +25,35 @@ impl AlertKind {
     #[must_use]
     pub fn action(&self, object: &str) -> String {
         match self {
-            Self::HostDown { .. } => "check its power and its network cables".into(),
+            Self::HostDown { .. } => format!("check {object}'s power and cables"),
             Self::HostAwaited { .. } => format!(
-                "check its power and its network cables. It comes back automatically. If it is lost for good: ev \
+                "check {object}'s power and cables. It comes back automatically. If it is lost for good: ev \
                  host-remove {object} --force"
             ),
+            Self::DaemonSilent { .. } => format!(
+                "do not switch {object} off. Check its system disk, and the log of its daemon (journalctl --unit evd)"
+            ),
+            Self::SystemDiskFails { fault, .. } => system_disk_action(*fault, object),
+            Self::VoteMissing { .. } => format!("read the log of the daemon on {object} (ev diagnose collects it)"),
+            Self::QuorumServerSlow { .. } => NEARER_ACTION.into(),
+            Self::QuorumServerInPool { .. } => format!(
+                "add a quorum server on a machine outside of this pool (ev quorum-add). Then: ev quorum-remove {object}"
+            ),
+            Self::NetworkFaulty { fault, .. } => path_action(*fault),
+            Self::LinkPortsBlocked { port, .. } => {
+                format!(
+                    "let TCP port {port} through the firewalls of both hosts. Each VM has its own port, from 7500 on"
+                )
+            }
+            Self::FirewallDropsFrames { repair, .. } | Self::UplinkManaged { repair, .. } => {
+                format!("run on {object}: {repair}")
+            }
+            Self::GuestsEmulated { .. } => format!("run ev check on {object}. It says how to turn KVM on"),
+            Self::SnapshotsLacking { why: None, .. } => "nothing. ev snapshot-list shows the copies".into(),
+            Self::SnapshotsLacking { .. } => {
+                "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)"
+                    .into()
+            }
             Self::IsolationAddressSilent { .. } => ISOLATION_ACTION.into(),
             Self::PoolForked { .. } | Self::VmForked { .. } => FORK_ACTION.into(),
             Self::HostOutOfService { purpose, .. } => return_action(*purpose, object),
@@ -80,7 +107,7 @@ impl AlertKind {
             }
             Self::NoRedundancy { .. } => REDUNDANCY_ACTION.into(),
             Self::MemoryNotHeld { lack, .. } => lack.action().into(),
-            Self::VmTrouble { .. } => "see ev vm-show and ev disk-show".into(),
+            Self::VmTrouble { host, trouble, .. } => trouble_action(About::of(trouble), host, object),
             Self::RoomMissing { host_name, .. } => format!(
                 "free space on {host_name}, or make its file system larger. The VM then continues automatically, \
                  without a restart"
@@ -130,6 +157,40 @@ impl MemoryLack {
                 "check the links between the hosts (ev host-list). Protection then resumes automatically (ev vm-show)"
             }
         }
+    }
+}
+
+fn system_disk_action(fault: DiskFault, member: &str) -> String {
+    let what = match fault {
+        DiskFault::Full => format!("free space on the system disk of {member}"),
+        DiskFault::Hangs | DiskFault::Fails => {
+            format!("check the system disk of {member} (kernel log, smartctl). VMs can still run there")
+        }
+    };
+    format!("{what}. It takes part again automatically when the disk works")
+}
+
+fn path_action(fault: PathFault) -> String {
+    match fault {
+        PathFault::Loss => "check the cables, switch ports and network adapters of this network".to_owned(),
+        PathFault::LargePackets => {
+            "allow jumbo frames on each switch of this network, or set the same, lower MTU on all its hosts".to_owned()
+        }
+        PathFault::NoConnection { port } => format!("let TCP port {port} through all firewalls in this network"),
+    }
+}
+
+fn trouble_action(about: About, host: &str, vm: &str) -> String {
+    match about {
+        About::Emulation => format!("run ev check on {host}. It says how to turn KVM on"),
+        About::OwnStorage | About::OwnBlocks => format!("check the drives of {host} (kernel log, smartctl)"),
+        About::OtherStorage => format!("check the drives of the other host of {vm} (kernel log, smartctl)"),
+        About::OwnReplica => format!("if this lasts, check the storage of {host}. ev vm-sync {vm} shows the progress"),
+        About::Link => {
+            "check the links between the hosts (ev host-list), and that both have the same release".to_owned()
+        }
+        About::Nic => format!("check the networks of {host} (ev network-list)"),
+        About::Other => format!("do on {host} what the message says"),
     }
 }
 

@@ -1,5 +1,6 @@
 //! What can be wrong in a pool. Each kind of alert has a name that stays, and fields that its text and its advice are made of.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use derive_more::Display;
@@ -10,6 +11,7 @@ use super::compared::Compared;
 use super::event_kind::{called, named};
 use super::maintenance::Purpose;
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
+use crate::troubles::{About, DiskFault, PathFault};
 
 /// What is wrong with the object of an alert. Names in the fields are those of the moment at which it began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
@@ -22,6 +24,34 @@ pub enum AlertKind {
     HostAwaited { host: HostId },
     #[display("the host is out of service {purpose}. Until it is back, its VMs depend on the other hosts alone")]
     HostOutOfService { host: HostId, purpose: Purpose },
+    #[display("no heartbeat arrives from the host's daemon, but its VMs report that they run")]
+    DaemonSilent { host: HostId },
+    /// `votes`: the member still takes part in decisions.
+    #[display("its system disk {fault}{}", if *votes { "" } else { ", so it does not vote" })]
+    SystemDiskFails { member: MemberId, fault: DiskFault, votes: bool },
+    #[display("it answers, but its vote does not count: {why}")]
+    VoteMissing { member: MemberId, why: String },
+    #[display("the quorum server answers only after {ms} ms. {}", slow_text(*votes))]
+    QuorumServerSlow { server: MemberId, ms: u64, votes: bool },
+    #[display(
+        "the quorum server has the address of the VM {vm_name} of this pool. If the host of that VM fails, the pool loses \
+         its majority, and all protected VMs stop"
+    )]
+    QuorumServerInPool { server: MemberId, vm: VmId, vm_name: String },
+    /// `host_ids` and `hosts` are the hosts between which it is so.
+    #[display("{network} between {} {fault}. VMs use another path, if there is one", listed(hosts))]
+    NetworkFaulty { path: u8, network: String, host_ids: BTreeSet<HostId>, hosts: Vec<String>, fault: PathFault },
+    #[display("{from} can't connect to TCP port {port} of this host on any network, although heartbeats arrive")]
+    LinkPortsBlocked { host: HostId, from: String, port: u16 },
+    #[display("the host's firewall drops the frames of its VMs: {why}")]
+    FirewallDropsFrames { host: HostId, why: String, repair: String },
+    #[display("{manager} configures the uplink {uplink}. Each time, the VMs lose their network for a moment")]
+    UplinkManaged { host: HostId, uplink: String, manager: String, repair: String },
+    #[display("VMs on this host are emulated and slow, because KVM is missing")]
+    GuestsEmulated { host: HostId },
+    /// `why`: the host can't fetch them now.
+    #[display("{}", lacking_text(why.as_deref()))]
+    SnapshotsLacking { host: HostId, why: Option<String> },
     /// `path` is its number, as in heartbeats.
     #[display("no heartbeat has arrived from this host on {network} for {for_s} s")]
     NetworkSilent { host: HostId, path: u8, network: String, for_s: u64 },
@@ -199,6 +229,9 @@ impl AlertKind {
         match self {
             Self::HostDown { .. }
             | Self::HostAwaited { .. }
+            | Self::DaemonSilent { .. }
+            | Self::SystemDiskFails { .. }
+            | Self::FirewallDropsFrames { .. }
             | Self::PoolForked { .. }
             | Self::VmForked { .. }
             | Self::NoPoolMaster { .. }
@@ -213,7 +246,9 @@ impl AlertKind {
             | Self::UplinkDown { through: None, .. }
             | Self::RoomMissing { waits: true, .. } => Severity::Error,
             Self::ReplicasDiffer { outcome, .. } if !outcome.is_repaired() => Severity::Error,
-            Self::BlocksReplaced { .. } => Severity::Info,
+            Self::BlocksReplaced { .. } | Self::SnapshotsLacking { why: None, .. } => Severity::Info,
+            // The alert about its host is the warning.
+            Self::VmTrouble { trouble, .. } if About::of(trouble) == About::Emulation => Severity::Info,
             _ => Severity::Warning,
         }
     }
@@ -227,6 +262,7 @@ impl AlertKind {
             | Self::RoomMissing { .. }
             | Self::ReplicasDiffer { .. }
             | Self::HostsLeftBehind { .. } => Severity::Error,
+            Self::SnapshotsLacking { .. } => Severity::Warning,
             _ => self.severity(),
         }
     }
@@ -238,6 +274,17 @@ impl AlertKind {
             Self::HostDown { host } => format!("host-down/{host}"),
             Self::HostAwaited { host } => format!("host-awaited/{host}"),
             Self::HostOutOfService { host, .. } => format!("host-out/{host}"),
+            Self::DaemonSilent { host } => format!("daemon-silent/{host}"),
+            Self::SystemDiskFails { member, .. } => format!("system-disk/{member}"),
+            Self::VoteMissing { member, .. } => format!("vote-missing/{member}"),
+            Self::QuorumServerSlow { server, .. } => format!("quorum-slow/{server}"),
+            Self::QuorumServerInPool { server, .. } => format!("quorum-in-pool/{server}"),
+            Self::NetworkFaulty { path, .. } => format!("path-faulty/{path}"),
+            Self::LinkPortsBlocked { host, .. } => format!("link-ports/{host}"),
+            Self::FirewallDropsFrames { host, .. } => format!("firewall/{host}"),
+            Self::UplinkManaged { host, .. } => format!("uplink-managed/{host}"),
+            Self::GuestsEmulated { host } => format!("guests-emulated/{host}"),
+            Self::SnapshotsLacking { host, .. } => format!("snapshots-lacking/{host}"),
             Self::NetworkSilent { host, path, .. } => format!("path-silent/{host}/{path}"),
             Self::NoPoolMaster { .. } => "no-master".to_owned(),
             Self::HostsSilent => "hosts-silent".to_owned(),
@@ -273,6 +320,36 @@ impl AlertKind {
             Self::ReplicasDiffer { disk, .. } => format!("disk-differs/{disk}"),
             Self::BlocksReplaced { disk, host, .. } => format!("disk-replaced/{disk}/{host}"),
         }
+    }
+}
+
+/// Most names that a text lists. It counts the others.
+const NAMES_MAX: usize = 5;
+
+/// `a`, `a and b`, `a, b and c`.
+pub(super) fn listed(names: &[String]) -> String {
+    match names {
+        [] => String::new(),
+        [one] => one.clone(),
+        many if many.len() > NAMES_MAX => {
+            format!("{} and {} others", many[..NAMES_MAX - 1].join(", "), many.len() + 1 - NAMES_MAX)
+        }
+        [first @ .., last] => format!("{} and {last}", first.join(", ")),
+    }
+}
+
+fn slow_text(votes: bool) -> &'static str {
+    if votes {
+        "From 100 ms on, its vote does not count"
+    } else {
+        "A vote must arrive within 100 ms. If a host fails now, all protected VMs stop"
+    }
+}
+
+fn lacking_text(why: Option<&str>) -> String {
+    match why {
+        Some(why) => format!("the host lacks copies of snapshots, and can't fetch them: {why}"),
+        None => "the host lacks copies of snapshots, and fetches them from the other host".to_owned(),
     }
 }
 

@@ -7,7 +7,9 @@ use super::command::Outcome;
 use super::event_kind::EventKind;
 use super::refusal::Refusal;
 use super::state::PoolState;
+use crate::ids::{HostId, MemberId, VmId};
 use crate::tolerant::or_default;
+use crate::troubles::{DiskFault, PathFault};
 
 /// Most active alerts; one more is refused (and raised when another one is over).
 pub const ALERTS_MAX: usize = 10_000;
@@ -76,5 +78,56 @@ impl PoolState {
             self.add_told(unix_ms, Severity::Info, alert.object, format!("over: {}", alert.text), kind);
         }
         Outcome::Done
+    }
+}
+
+/// What the alerts say about members and paths. The forecast and the links of VMs follow it.
+impl PoolState {
+    pub(crate) fn alerts_where(&self, fits: impl Fn(&AlertKind) -> bool) -> impl Iterator<Item = (&String, &Alert)> {
+        self.alerts.iter().filter(move |(_, alert)| alert.kind.as_ref().is_some_and(&fits))
+    }
+
+    fn alert_like(&self, kind: &AlertKind) -> Option<(&String, &Alert)> {
+        self.alerts.get_key_value(&kind.key())
+    }
+
+    /// The alerts about a member that answers, and whose vote is in doubt.
+    pub(crate) fn alerts_of_vote(&self, member: MemberId) -> impl Iterator<Item = (&String, &Alert)> {
+        let kinds = [
+            AlertKind::SystemDiskFails { member, fault: DiskFault::Full, votes: false },
+            AlertKind::VoteMissing { member, why: String::new() },
+            AlertKind::QuorumServerSlow { server: member, ms: 0, votes: false },
+        ];
+        kinds.into_iter().filter_map(|kind| self.alert_like(&kind))
+    }
+
+    /// `false`: the member may answer, but the pool master can't get its vote.
+    #[must_use]
+    pub fn gets_vote_of(&self, member: MemberId) -> bool {
+        self.alerts_of_vote(member).all(|(_, alert)| {
+            matches!(
+                alert.kind,
+                Some(AlertKind::SystemDiskFails { votes: true, .. } | AlertKind::QuorumServerSlow { votes: true, .. })
+            )
+        })
+    }
+
+    /// The VM of this pool in which a quorum server runs.
+    #[must_use]
+    pub fn vm_of_quorum_server(&self, server: MemberId) -> Option<VmId> {
+        let like = AlertKind::QuorumServerInPool { server, vm: VmId(uuid::Uuid::nil()), vm_name: String::new() };
+        let AlertKind::QuorumServerInPool { vm, .. } = self.alert_like(&like)?.1.kind.as_ref()? else { return None };
+        Some(*vm)
+    }
+
+    /// What is wrong with a path of a host, although heartbeats arrive on it.
+    #[must_use]
+    pub fn fault_of_path(&self, host: HostId, path: u8) -> Option<PathFault> {
+        let (network, host_ids, hosts) = Default::default();
+        let like = AlertKind::NetworkFaulty { path, network, host_ids, hosts, fault: PathFault::Loss };
+        let AlertKind::NetworkFaulty { host_ids, fault, .. } = self.alert_like(&like)?.1.kind.as_ref()? else {
+            return None;
+        };
+        host_ids.contains(&host).then_some(*fault)
     }
 }

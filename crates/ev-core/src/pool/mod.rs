@@ -13,6 +13,7 @@
 
 mod alert_cure;
 mod alert_kind;
+mod alert_story;
 mod alerts;
 mod alone;
 mod apply;
@@ -56,6 +57,7 @@ mod vms;
 mod web;
 
 pub use alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
+pub use alert_story::{Causes, Story};
 pub use alerts::{ALERTS_MAX, Alert, Severity};
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use audit::{AuditMark, MARKED_DAYS_MAX};

@@ -11,6 +11,7 @@
 //! - A snapshot is in the pool state before any host is asked for it. So a host has no copy that nobody knows.
 //! - A copy is valid only after its host has reported it complete and that is committed.
 //! - A snapshot without any copy is gone. Hosts that can have files of it, complete or not, are named until they say that they have none.
+//! - A host of the VM that lacks a copy fetches it from another host.
 //! - Only a person deletes a snapshot that somebody has asked for. A host that the VM leaves keeps its copy until the pool
 //!   master releases it.
 //! - While the disks go back to a snapshot, the VM can't start, and its authority record stays as it is. If that fails, a person
@@ -58,6 +59,9 @@ pub struct Snapshot {
     pub standing: SnapshotStanding,
     #[serde(default)]
     pub purpose: SnapshotPurpose,
+    /// A person has asked for one copy only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_single: bool,
 }
 
 /// See the module's picture.
@@ -102,6 +106,12 @@ pub enum SnapshotChange {
     Complete {
         host: HostId,
     },
+    /// One copy of it is enough.
+    KeepSingle,
+    /// The host has fetched a copy from another host, and is about to put it in its place.
+    Fetched {
+        host: HostId,
+    },
     /// The host has no files of it.
     Gone {
         host: HostId,
@@ -136,6 +146,7 @@ impl SnapshotChange {
     pub(super) fn needs(&self) -> FeatureLevel {
         match self {
             Self::Release { .. } => FeatureLevel::PROVED_DELETIONS,
+            Self::KeepSingle | Self::Fetched { .. } => FeatureLevel::FETCHED_SNAPSHOTS,
             Self::EndRevert { .. } => FeatureLevel::ENDED_REVERTS,
             Self::Begin { .. }
             | Self::Taken { .. }
@@ -191,6 +202,21 @@ impl PoolState {
         self.snapshots_of(vm).filter(move |(_, snapshot)| snapshot.hosts.contains(&host)).map(|(id, _)| id)
     }
 
+    /// The snapshots that a host must fetch from another one. While a VM moves, it is not certain which hosts it will have.
+    pub fn snapshots_lacking_on(&self, host: HostId) -> impl Iterator<Item = (SnapshotId, &Snapshot)> {
+        let lacks = move |snapshot: &Snapshot| {
+            let Some(vm) = self.vms.get(&snapshot.vm).filter(|vm| vm.moving.is_none()) else { return false };
+            let is_wanted = if snapshot.is_single {
+                vm.hosts.first() == Some(&host) && !vm.hosts.iter().any(|host| snapshot.may_be_on(*host))
+            } else {
+                vm.hosts.contains(&host) && !snapshot.may_be_on(host)
+            };
+            is_wanted && snapshot.is_listed() && snapshot.is_complete()
+        };
+        let known = self.snapshots.iter().filter(|_| self.features >= FeatureLevel::FETCHED_SNAPSHOTS);
+        known.filter(move |(_, snapshot)| lacks(snapshot)).map(|(id, snapshot)| (*id, snapshot))
+    }
+
     /// Whether somebody can have a snapshot of this name taken. One that was only asked for gives its name away.
     ///
     /// # Errors
@@ -232,10 +258,21 @@ impl PoolState {
             SnapshotChange::Begin { vm, name, hosts: unfinished, purpose } => {
                 let config = Arc::new(self.vms.get(&vm).ok_or(Refusal::NoSuchVm)?.config.clone());
                 let (hosts, standing) = (BTreeSet::new(), SnapshotStanding::Asked);
-                let not_quiesced = None;
+                let (not_quiesced, is_single) = (None, false);
                 self.begin_snapshot(
                     id,
-                    Snapshot { vm, name, unix_ms, not_quiesced, config, hosts, unfinished, standing, purpose },
+                    Snapshot {
+                        vm,
+                        name,
+                        unix_ms,
+                        not_quiesced,
+                        config,
+                        hosts,
+                        unfinished,
+                        standing,
+                        purpose,
+                        is_single,
+                    },
                 )?;
             }
             SnapshotChange::Taken { unix_ms: at_unix_ms, not_quiesced, off_at } => {
@@ -246,6 +283,8 @@ impl PoolState {
                 self.add_snapshot_event(unix_ms, id, |name| EventKind::SnapshotTaken { name });
             }
             SnapshotChange::Complete { host } => self.complete_snapshot(id, host)?,
+            SnapshotChange::KeepSingle => self.snapshots.get_mut(&id).ok_or(Refusal::NoSuchSnapshot)?.is_single = true,
+            SnapshotChange::Fetched { host } => self.fetched_snapshot(id, host)?,
             SnapshotChange::Gone { host, why } => self.lose_snapshot(unix_ms, id, host, &why)?,
             SnapshotChange::Delete => {
                 self.check_unused(id)?;
@@ -305,6 +344,14 @@ impl PoolState {
         if self.features < FeatureLevel::PROVED_DELETIONS {
             snapshot.hosts.retain(|host| vm.hosts.contains(host));
         }
+        Ok(())
+    }
+
+    fn fetched_snapshot(&mut self, id: SnapshotId, host: HostId) -> Result<(), Refusal> {
+        if !self.snapshots_lacking_on(host).any(|(lacking, _)| lacking == id) {
+            return Err(Refusal::SnapshotDisturbed);
+        }
+        self.snapshots.get_mut(&id).ok_or(Refusal::NoSuchSnapshot)?.unfinished.insert(host);
         Ok(())
     }
 

@@ -159,6 +159,7 @@ fn report(world: &mut World, index: usize) {
         accelerator: None,
         level3: None,
         troubles: Vec::new(),
+        addresses: Vec::new(),
         snapshots: Vec::new(),
         features: FeatureLevel::SUPPORTED,
     };

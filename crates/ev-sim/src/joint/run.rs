@@ -155,6 +155,7 @@ impl World {
             accelerator: None,
             level3: None,
             troubles: Vec::new(),
+            addresses: Vec::new(),
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         };

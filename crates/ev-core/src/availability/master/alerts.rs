@@ -8,10 +8,13 @@ use super::hosts::{HostView, Path};
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
-use crate::pool::{Alert, AlertKind, Command, Left, Member, MemoryLack, PoolState, Purpose, Stage, token_id};
+use crate::pool::{
+    Alert, AlertKind, Causes, Command, JobKind, Left, Member, MemoryLack, PoolState, Purpose, Stage, token_id,
+};
 use crate::processor;
 use crate::report::{EndCause, GuestState, Level3State};
 use crate::time::Instant;
+use crate::troubles::About;
 use crate::vm::{Desired, Level, Vm};
 
 /// Failures in a row from which on a guest's restarts are an alert.
@@ -22,6 +25,9 @@ const SILENCE: Duration = Duration::from_secs(3);
 
 /// A guest at level 3 whose memory no other host holds for so long is an alert; each start and takeover is followed by a shorter gap.
 const WITHOUT_MEMORY: Duration = Duration::from_secs(10);
+
+/// Hosts find a fault of a path or a storage within this time, and report it.
+const CAUSE_FOUND: Duration = Duration::from_secs(12);
 
 /// What is wrong now.
 pub(super) struct Wanted {
@@ -122,7 +128,7 @@ fn alerts_of_processors(state: &PoolState, wanted: &mut Wanted) {
 }
 
 impl Master {
-    pub(super) fn settle_alerts(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn settle_alerts(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         let mut wanted = Wanted { unix_ms, alerts: BTreeMap::new() };
         self.alerts_of_members(now, state, &mut wanted);
         alerts_of_tokens(state, &mut wanted);
@@ -137,7 +143,10 @@ impl Master {
         self.alerts_of_uplinks(state, &mut wanted);
         self.alerts_of_isolation(state, &mut wanted);
         self.alerts_of_comparisons(state, &mut wanted);
-        let wanted = wanted.alerts;
+        self.alerts_of_votes(now, state, &mut wanted);
+        self.alerts_of_trials(now, state, &mut wanted);
+        let mut wanted = wanted.alerts;
+        self.hold_back(now, state, &mut wanted);
         for (key, alert) in &wanted {
             let stands =
                 state.alerts.get(key).is_some_and(|old| old.text == alert.text && old.severity == alert.severity);
@@ -147,6 +156,31 @@ impl Master {
         }
         for key in state.alerts.keys().filter(|key| !wanted.contains_key(*key)) {
             out.push(Command::AlertClear { key: key.clone() });
+        }
+    }
+
+    /// The first alert must name the cause, which can take some seconds to be found. So an alert that says only what a VM lacks
+    /// waits until another alert explains it, or until [`CAUSE_FOUND`] has passed.
+    fn hold_back(&mut self, now: Instant, state: &PoolState, wanted: &mut BTreeMap<String, Alert>) {
+        let new = wanted.iter().filter(|(key, _)| !state.alerts.contains_key(*key));
+        let new: Vec<_> = new.filter_map(|(key, alert)| Some((key, alert.kind.as_ref()?))).collect();
+        let causes = (!new.is_empty()).then(|| Causes::of(state, &state.alerts));
+        let is_explained = |key, kind| causes.as_ref().is_some_and(|causes| causes.cause_of(key, kind).is_some());
+        let (before, mut waiting) = (std::mem::take(&mut self.held_back), Vec::new());
+        for (key, kind) in new {
+            let wait = match kind {
+                AlertKind::LinkPortsBlocked { .. } => SILENCE * 2,
+                // It has waited already.
+                AlertKind::MemoryNotHeld { .. } => continue,
+                _ if kind.lacking_vm().is_some() && !is_explained(key, kind) => CAUSE_FOUND,
+                _ => continue,
+            };
+            let since = before.get(key).copied().unwrap_or(now);
+            self.held_back.insert(key.clone(), since);
+            waiting.extend((now.since(since) < wait).then(|| key.clone()));
+        }
+        for key in waiting {
+            wanted.remove(&key);
         }
     }
 
@@ -194,6 +228,8 @@ impl Master {
                 let kind = AlertKind::HostDown { host: host.id };
                 if self.is_on_its_way(now, host.id) {
                     wanted.keep(state.alerts.get_key_value(&kind.key()));
+                } else if self.has_reporting_vms(now, host.id, state) {
+                    wanted.add(&host.name, AlertKind::DaemonSilent { host: host.id });
                 } else {
                     wanted.add(&host.name, kind);
                 }
@@ -219,11 +255,33 @@ impl Master {
         for vm in state.vms.values() {
             let lacking = self.lacking(now, vm, state);
             let lacking = lacking.filter(|kind| !is_of_maintenance(kind, vm, state, wanted.unix_ms));
+            let lacking = lacking.filter(|kind| !self.is_first_copy(now, kind, vm, state));
             let causes = [self.failing(vm), self.refused_in_vain(vm.id, state), lacking];
             for kind in causes.into_iter().flatten().chain(self.troubles(vm, state)) {
                 wanted.add(&vm.name, kind);
             }
         }
+    }
+
+    /// Whether a VM lacks its protection only because a person has just asked for it. The job shows the progress.
+    fn is_first_copy(&self, now: Instant, kind: &AlertKind, vm: &Vm, state: &PoolState) -> bool {
+        let is_lack = matches!(
+            kind,
+            AlertKind::NoRedundancy { .. } | AlertKind::MemoryNotHeld { lack: MemoryLack::BeingSent(_), .. }
+        );
+        let copies = |kind: &JobKind| {
+            matches!(kind, JobKind::Protect { .. } | JobKind::ChangeDevice { .. } | JobKind::Move { .. })
+        };
+        let works = |host: &HostId| {
+            let report = self.last_report(vm.id, *host).map(|(_, report)| report);
+            let is_harmless = |trouble: &String| About::of(trouble) == About::Emulation;
+            self.host_view(now, *host, state) == HostView::Alive
+                && report.is_some_and(|report| report.troubles.iter().all(is_harmless))
+        };
+        is_lack
+            && !state.alerts.contains_key(&kind.key())
+            && vm.hosts.iter().all(works)
+            && state.open_jobs().any(|(_, job)| job.vm == Some(vm.id) && copies(&job.kind))
     }
 
     /// The worst thing that a VM lacks.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::snapshots::REPORT_FRESH;
 use super::{Master, with_allowance};
 use crate::ids::HostId;
 use crate::pool::PoolState;
@@ -69,6 +70,14 @@ impl Master {
             Some(last) => now.since(last),
             None => Duration::MAX,
         }
+    }
+
+    /// Whether a VM of a silent host has reported since the host counts as dead. Then only its daemon is silent.
+    pub(super) fn has_reporting_vms(&self, now: Instant, host: HostId, state: &PoolState) -> bool {
+        let detection = Duration::from_millis(state.settings.detection_ms);
+        let dead_for = self.silence_of(now, host).saturating_sub(detection);
+        let mut reports = self.reports.iter().filter(|((_, from), _)| *from == host);
+        reports.any(|(_, (at, _))| now.since(*at) < dead_for.min(REPORT_FRESH))
     }
 
     /// Whether a host has been silent for longer than any lease and any short network failure.

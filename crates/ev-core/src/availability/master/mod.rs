@@ -16,7 +16,8 @@
 //! when one that restarted itself starts again, `refusals` what the pool state did not allow, `comparisons` whether its replicas are alike,
 //! `snapshots` which copies are complete, `deletions` when files that nobody uses are removed, `kept` what they cost meanwhile,
 //! `leaving` when a host that leaves service is no longer needed, `hardware` what VMs get at their next start, `storage` who
-//! runs out of room, `uplinks` who can't reach a network of VMs, `isolation` what pools of two hosts need to know, `alerts` what else a person should know.
+//! runs out of room, `uplinks` who can't reach a network of VMs, `isolation` what pools of two hosts need to know, `voters` whose vote
+//! counts, `trials` which paths, ports and firewalls fail, `alerts` what else a person should know.
 
 mod alerts;
 mod comparisons;
@@ -34,6 +35,8 @@ mod snapshots;
 mod storage;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tests_causes;
 #[cfg(test)]
 mod tests_deletions;
 #[cfg(test)]
@@ -58,7 +61,9 @@ mod tests_renew;
 mod tests_storage;
 #[cfg(test)]
 mod tests_uplinks;
+mod trials;
 mod uplinks;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -69,6 +74,7 @@ use crate::ids::{Generation, HostId, MemberId, SnapshotId, StorageId, VmId};
 use crate::pool::{Command, PoolState};
 use crate::report::{AmReport, PutAside};
 use crate::time::Instant;
+use crate::troubles::HostTroubles;
 use crate::vm::{Level, Vm};
 
 pub use hosts::{HostView, Path};
@@ -124,6 +130,12 @@ pub struct Master {
     waiting_since: BTreeMap<VmId, Instant>,
     /// Voters that do not answer, and since when.
     silent_voters: BTreeMap<MemberId, Instant>,
+    /// The members that answer. Empty: they were not asked yet.
+    tried: BTreeMap<MemberId, voters::Tried>,
+    /// What each host's daemon has found; nothing is known of a host that is not in here.
+    troubles: BTreeMap<HostId, HostTroubles>,
+    /// Since when each alert waits that is not raised yet, by its key.
+    held_back: BTreeMap<String, Instant>,
     /// Since when a guest at level 3 has run without a host that could go on from its memory.
     without_memory_since: BTreeMap<VmId, Instant>,
     /// What each host has put aside; nothing is known of a host that is not in here.
@@ -178,6 +190,9 @@ impl Master {
             moves: BTreeMap::new(),
             waiting_since: BTreeMap::new(),
             silent_voters: BTreeMap::new(),
+            tried: BTreeMap::new(),
+            troubles: BTreeMap::new(),
+            held_back: BTreeMap::new(),
             without_memory_since: BTreeMap::new(),
             put_aside: BTreeMap::new(),
             storage_away: BTreeMap::new(),
@@ -343,6 +358,7 @@ impl Master {
         self.put_aside.retain(|host, _| state.members.contains_key(host));
         self.storage_away.retain(|host, _| state.members.contains_key(host));
         self.audit_trouble.retain(|host, _| state.members.contains_key(host));
+        self.troubles.retain(|host, _| state.members.contains_key(host));
         self.kvm_trouble.retain(|host, _| state.members.contains_key(host));
         self.storage.retain(|host, _| state.members.contains_key(host));
         self.snapshot_bytes.retain(|host, _| state.members.contains_key(host));

@@ -93,6 +93,7 @@ pub(super) fn report(state: &PoolState, vm: u8, host: HostId, guest: GuestState)
         accelerator: None,
         level3: None,
         troubles: Vec::new(),
+        addresses: Vec::new(),
         snapshots: Vec::new(),
         features: FeatureLevel::SUPPORTED,
     }

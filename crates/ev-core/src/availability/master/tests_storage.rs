@@ -136,6 +136,7 @@ fn a_vm_that_waits_for_room_is_an_alert_that_says_where_and_how_much_is_missing(
             accelerator: None,
             level3: None,
             troubles: Vec::new(),
+            addresses: Vec::new(),
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         };

@@ -1,0 +1,240 @@
+//! One cause is one alert, and the forecast follows what was tried.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::tests::{at, report, since};
+use super::{Master, Path};
+use crate::authority::AuthorityChange;
+use crate::forecast::{After, Failure, Now};
+use crate::ids::HostId;
+use crate::mirror::Trouble;
+use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, protect, protected, upgraded, vm_id};
+use crate::pool::{Causes, Command, PoolState, Story};
+use crate::report::{AmReport, GuestState};
+use crate::troubles::{Answered, BadPath, DiskFault, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
+
+/// Two VMs at Level 2 run on h1. h2 is pool master, and all that it proposes is committed.
+struct Site {
+    state: PoolState,
+    master: Master,
+    now_ms: u64,
+    beating: Vec<HostId>,
+    /// The hosts whose Availability Managers report, each with its troubles.
+    reporting: BTreeMap<HostId, Vec<String>>,
+    server: Answered,
+    /// Of the first VM.
+    addresses: Vec<std::net::IpAddr>,
+}
+
+const NEAR: Answered = Answered { round_trip: Duration::from_millis(1), confirms: true, stopped: None, disk: None };
+
+impl Site {
+    fn new() -> Self {
+        let mut state = upgraded(protected());
+        protect(&mut state, 2);
+        for vm in [1, 2] {
+            state.start(vm, H1, true);
+        }
+        let (mut master, reporting) = (Master::new(H2), [H1, H2].map(|host| (host, Vec::new())).into());
+        master.elected(at(0));
+        let mut site =
+            Self { state, master, now_ms: 0, beating: vec![H1], reporting, server: NEAR, addresses: Vec::new() };
+        site.pass(10);
+        assert_eq!(site.told(), []);
+        site
+    }
+
+    fn pass(&mut self, seconds: u64) {
+        for _ in 0..seconds * 10 {
+            self.now_ms += 100;
+            let now = at(self.now_ms);
+            self.beating.iter().for_each(|host| self.master.heartbeat(now, *host, Path(0)));
+            for (vm, (host, troubles)) in
+                [1, 2].into_iter().flat_map(|vm| self.reporting.iter().map(move |one| (vm, one)))
+            {
+                let runs = self.state.record(vm).active == Some(*host);
+                let guest =
+                    if runs { GuestState::Running { since: since(&self.state, vm) } } else { GuestState::Absent };
+                let addresses = if vm == 1 { self.addresses.clone() } else { Vec::new() };
+                let report =
+                    AmReport { troubles: troubles.clone(), addresses, ..report(&self.state, vm, *host, guest) };
+                self.master.report(now, report, &self.state);
+            }
+            if self.now_ms.is_multiple_of(1_000) {
+                self.master.members_answered(now, [(H2, NEAR), (QUORUM, self.server.clone())].into());
+            }
+            let mut out = Vec::new();
+            self.master.tick(now, self.now_ms, &self.state, &mut out);
+            out.into_iter().for_each(|command| drop(self.state.run(command)));
+        }
+    }
+
+    /// The alerts that are no consequence of another one.
+    fn told(&self) -> Vec<Story> {
+        let causes = Causes::of(&self.state, &self.state.alerts);
+        let stories = self.state.alerts.iter().map(|(key, alert)| causes.story(key, alert));
+        stories.filter(|story| story.consequence_of.is_none()).collect()
+    }
+
+    fn titles(&self) -> Vec<String> {
+        self.told().into_iter().map(|story| story.title).collect()
+    }
+
+    fn lose_replicas_on(&mut self, host: HostId) {
+        for vm in [1, 2] {
+            self.state.must(self.state.change(vm, AuthorityChange::ReplicaLost { disk: disk_id(vm, 0), host }));
+        }
+    }
+
+    fn report(&mut self, host: HostId, trouble: &(impl ToString + ?Sized)) {
+        self.reporting.insert(host, vec![trouble.to_string()]);
+    }
+
+    fn survives(&self, failure: Failure) -> bool {
+        let all = BTreeSet::from([H1, H2, QUORUM]);
+        After::new(Now { state: &self.state, voters: &all, online: &all }, failure).can_decide()
+    }
+
+    fn name(&self, vm: u8) -> &str {
+        &self.state.vms[&vm_id(vm)].name
+    }
+}
+
+#[test]
+fn a_dead_host_with_two_vms_is_one_alert_that_says_where_they_run() {
+    let mut site = Site::new();
+    site.beating.clear();
+    site.reporting.remove(&H1);
+    site.report(H2, PARTNER_SILENT);
+    site.pass(30);
+    let [story] = &site.told()[..] else { panic!("{:?}", site.told()) };
+    let expected = format!("h1 is down. {} and {} run on h2, without redundancy", site.name(1), site.name(2));
+    assert_eq!((story.title.as_str(), &story.message), ("h1 is down", &expected));
+    assert_eq!(story.action, "check h1's power and cables");
+    assert_eq!(site.state.alerts.len(), 5, "programs still get the consequences");
+}
+
+#[test]
+fn a_host_whose_vms_still_report_is_not_called_down() {
+    let mut site = Site::new();
+    site.beating.clear();
+    site.pass(3);
+    assert_eq!(site.titles(), ["the daemon of h1 does not answer"]);
+    assert!(site.told()[0].action.starts_with("do not switch h1 off"));
+}
+
+#[test]
+fn a_drive_that_hangs_under_two_vms_is_one_alert() {
+    let mut site = Site::new();
+    site.report(H2, &Trouble::LocalHangs { seconds: 3 });
+    site.report(H1, &Trouble::PartnerHangs { seconds: 3 });
+    site.lose_replicas_on(H2);
+    for _ in 0..20 {
+        site.pass(1);
+        assert_eq!(site.titles(), ["a drive of h2 fails"]);
+    }
+}
+
+#[test]
+fn a_link_that_drops_large_packets_is_the_first_alert_although_it_is_found_last() {
+    let mut site = Site::new();
+    site.report(H1, &Trouble::PartnerHangs { seconds: 3 });
+    site.lose_replicas_on(H2);
+    site.pass(8);
+    assert_eq!(site.told(), []);
+    for (from, to) in [(H1, H2), (H2, H1)] {
+        let paths = vec![BadPath { to, path: 0, fault: PathFault::LargePackets }];
+        site.master.host_troubles(from, HostTroubles { paths, ..HostTroubles::default() });
+    }
+    site.pass(20);
+    assert_eq!(site.titles(), ["the management network drops large packets"]);
+    assert!(!site.survives(Failure::QuorumServer(QUORUM)), "the hosts have no other path");
+}
+
+#[test]
+fn a_lack_that_nothing_explains_becomes_an_alert_of_its_own() {
+    let mut site = Site::new();
+    site.lose_replicas_on(H2);
+    site.pass(13);
+    assert_eq!(site.titles(), [1, 2].map(|vm| format!("{} has no redundancy", site.name(vm))));
+}
+
+#[test]
+fn managers_that_report_and_do_not_reach_each_other_name_the_port() {
+    let mut site = Site::new();
+    [H1, H2].into_iter().for_each(|host| site.report(host, PARTNER_SILENT));
+    site.lose_replicas_on(H2);
+    site.pass(20);
+    let port = site.state.members[&H2].link_port_base + site.state.vm(1).number;
+    assert_eq!(site.titles(), [format!("port {port} of h2 is blocked")]);
+}
+
+#[test]
+fn a_host_without_kvm_is_one_warning() {
+    let mut site = Site::new();
+    site.report(H1, EMULATED);
+    site.pass(1);
+    assert_eq!(site.titles(), ["h1 has no KVM"]);
+    assert_eq!(site.state.alerts.values().filter(|alert| alert.severity > crate::pool::Severity::Info).count(), 1);
+}
+
+#[test]
+fn a_quorum_server_that_answers_and_confirms_nothing_does_not_count() {
+    let far = |ms, confirms| Answered { round_trip: Duration::from_millis(ms), confirms, ..NEAR };
+    let full = Answered { confirms: false, stopped: Some("no space".to_owned()), disk: Some(DiskFault::Full), ..NEAR };
+    for (server, words, survives) in [
+        (far(60, true), "after 60 ms", true),
+        (far(250, false), "after 250 ms", false),
+        (far(1, false), "does not confirm", false),
+        (full, "is full, so it does not vote", false),
+    ] {
+        let mut site = Site::new();
+        site.server = server;
+        site.pass(8);
+        let [story] = &site.told()[..] else { panic!("{:?}", site.told()) };
+        assert!(story.message.contains(words), "{story:?}");
+        assert_eq!(site.survives(Failure::Host(H1)), survives, "{story:?}");
+        let events = site.state.next_event;
+        site.server.round_trip += Duration::from_millis(3);
+        site.master.elected(at(site.now_ms));
+        site.pass(20);
+        assert_eq!(site.state.next_event, events, "neither another figure nor another pool master is news: {story:?}");
+        site.server = NEAR;
+        site.pass(2);
+        assert!(site.told().is_empty() && site.survives(Failure::Host(H1)));
+    }
+}
+
+#[test]
+fn a_quorum_server_in_a_vm_of_the_pool_fails_with_the_host_of_that_vm() {
+    let mut site = Site::new();
+    site.addresses = vec![site.state.members[&QUORUM].peer.ip()];
+    site.pass(1);
+    assert!(matches!(&site.titles()[..], [title] if title.ends_with("runs in a VM of its own pool")));
+    assert!(!site.survives(Failure::Host(H1)) && site.survives(Failure::Host(H2)));
+}
+
+#[test]
+fn a_snapshot_that_lacks_a_copy_is_an_alert_until_the_host_has_fetched_it() {
+    use crate::pool::{SnapshotChange, SnapshotPurpose};
+    for is_single in [false, true] {
+        let mut site = Site::new();
+        let id = crate::ids::SnapshotId(uuid::Uuid::from_u128(7));
+        let (name, purpose) = ("monday".to_owned(), SnapshotPurpose::Person);
+        let mut changes = vec![
+            SnapshotChange::Begin { vm: vm_id(1), name, hosts: [H1].into(), purpose },
+            SnapshotChange::Taken { unix_ms: 5, not_quiesced: None, off_at: None },
+            SnapshotChange::Complete { host: H1 },
+        ];
+        changes.extend(is_single.then_some(SnapshotChange::KeepSingle));
+        changes.into_iter().for_each(|change| site.state.must(Command::Snapshot { id, change }));
+        site.master.host_troubles(H2, HostTroubles::default());
+        site.pass(1);
+        assert_eq!(site.titles(), ["h2 lacks copies of snapshots"][..usize::from(!is_single)]);
+        site.state.run(Command::Snapshot { id, change: SnapshotChange::Fetched { host: H2 } });
+        assert_eq!(site.state.snapshots[&id].may_be_on(H2), !is_single);
+        site.pass(1);
+        assert_eq!(site.told(), []);
+    }
+}

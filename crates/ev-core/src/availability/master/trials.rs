@@ -1,0 +1,88 @@
+//! Alerts about what the hosts have tried: their paths, ports and firewalls, and their copies of snapshots.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Master;
+use super::alerts::Wanted;
+use super::hosts::{HostView, Path};
+use super::snapshots::REPORT_FRESH;
+use crate::authority::Power;
+use crate::ids::HostId;
+use crate::pool::{AlertKind, Member, PoolState};
+use crate::time::Instant;
+use crate::troubles::{About, Firewall, HostTroubles, ManagedUplink, PathFault};
+use crate::vm::Vm;
+
+impl Master {
+    /// What a host's daemon has found; replaces what was known.
+    pub fn host_troubles(&mut self, host: HostId, troubles: HostTroubles) {
+        self.troubles.insert(host, troubles);
+    }
+
+    pub(super) fn alerts_of_trials(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
+        let is_alive = |host: HostId| self.host_view(now, host, state) == HostView::Alive && !state.is_at_rest(host);
+        self.alerts_of_paths(now, state, wanted);
+        for host in state.hosts().filter(|host| is_alive(host.id)) {
+            self.alerts_of_own_trials(host, state, wanted);
+            let reports = |vm: &Vm, on: HostId, about: About| {
+                let report = self.last_report(vm.id, on).filter(|(at, _)| now.since(*at) < REPORT_FRESH);
+                report.is_some_and(|(_, report)| report.troubles.iter().any(|trouble| About::of(trouble) == about))
+            };
+            if state.vms_on(host.id).any(|vm| reports(vm, host.id, About::Emulation)) {
+                wanted.add(&host.name, AlertKind::GuestsEmulated { host: host.id });
+            }
+            // The active host connects. Both Availability Managers work, because both report.
+            let blocked = state.vms_on(host.id).filter_map(|vm| {
+                let active = vm.authority.active.filter(|active| *active != host.id && is_alive(*active))?;
+                let is_blocked = [active, host.id].into_iter().all(|on| reports(vm, on, About::Link));
+                (is_blocked && vm.authority.power != Power::Off).then_some((vm.number, active))
+            });
+            if let Some((number, from)) = blocked.min() {
+                let (from, port) = (state.member_name(from), host.link_port_base.saturating_add(number));
+                wanted.add(&host.name, AlertKind::LinkPortsBlocked { host: host.id, from, port });
+            }
+        }
+    }
+
+    fn alerts_of_own_trials(&self, host: &Member, state: &PoolState, wanted: &mut Wanted) {
+        let Some(troubles) = self.troubles.get(&host.id) else {
+            return wanted.keep(state.alerts_where(|kind| match kind {
+                AlertKind::FirewallDropsFrames { host: of, .. }
+                | AlertKind::UplinkManaged { host: of, .. }
+                | AlertKind::SnapshotsLacking { host: of, .. } => *of == host.id,
+                _ => false,
+            }));
+        };
+        if let Some(Firewall { why, repair }) = troubles.firewall.clone() {
+            wanted.add(&host.name, AlertKind::FirewallDropsFrames { host: host.id, why, repair });
+        }
+        if let Some(ManagedUplink { uplink, manager, repair }) = troubles.managed_uplink.clone() {
+            wanted.add(&host.name, AlertKind::UplinkManaged { host: host.id, uplink, manager, repair });
+        }
+        if state.snapshots_lacking_on(host.id).next().is_some() {
+            wanted
+                .add(&host.name, AlertKind::SnapshotsLacking { host: host.id, why: troubles.snapshot_copies.clone() });
+        }
+    }
+
+    /// Both ends of a path find its fault. There is one alert for each path, with the worst fault.
+    fn alerts_of_paths(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
+        let is_alive = |host: HostId| self.host_view(now, host, state) == HostView::Alive;
+        let mut found: BTreeMap<u8, (PathFault, BTreeSet<HostId>)> = BTreeMap::new();
+        for (from, troubles) in self.troubles.iter().filter(|(from, _)| is_alive(**from)) {
+            for bad in troubles.paths.iter().filter(|bad| is_alive(bad.to) && state.members.contains_key(&bad.to)) {
+                let (fault, hosts) = found.entry(bad.path).or_insert((bad.fault, BTreeSet::new()));
+                *fault = bad.fault.max(*fault);
+                hosts.extend([*from, bad.to]);
+            }
+        }
+        if !self.troubles.contains_key(&self.me) {
+            wanted.keep(state.alerts_where(|kind| matches!(kind, AlertKind::NetworkFaulty { .. })));
+        }
+        let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
+        for (path, (fault, host_ids)) in found {
+            let (network, hosts) = (Path(path).to_string(), host_ids.iter().map(|id| state.member_name(*id)).collect());
+            wanted.add(pool, AlertKind::NetworkFaulty { path, network, host_ids, hosts, fault });
+        }
+    }
+}
