@@ -36,7 +36,7 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
             step_aside(&shared);
             continue;
         }
-        if shared.cant_lead.load(Ordering::Relaxed) {
+        if shared.cant_lead.load(Ordering::Relaxed) || metrics.running_state.is_err() {
             continue;
         }
         stand_down_if_rescued(&shared, &metrics);

@@ -152,7 +152,8 @@ mod tests {
     }
 
     fn answer(member: u64, role: Role, leader: Option<u64>, index: u64) -> Answer {
-        let standing = Standing { leader: leader.map(MemberId), term: 1, last_log: position(index), shown: None };
+        let standing =
+            Standing { leader: leader.map(MemberId), term: 1, last_log: position(index), shown: None, disk: None };
         Answer { member: MemberId(member), role, standing, doubt: None }
     }
 

@@ -5,8 +5,10 @@
 
 mod alone;
 mod answer;
+mod disk;
 mod driver;
 pub mod election;
+mod health;
 mod histories;
 mod kept;
 mod keys;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ev_core::ids::MemberId;
 use ev_core::pulse::Shown;
@@ -38,6 +38,9 @@ pub(crate) struct Canvass {
     pub shown: Option<Shown>,
 }
 
+/// Addresses that a person has named, and that the pool state does not have yet.
+type Named = Arc<Mutex<HashMap<MemberId, SocketAddr>>>;
+
 /// Reaches members on any of their addresses, and remembers which one works.
 #[derive(Debug, Clone)]
 pub(crate) struct Route {
@@ -45,6 +48,9 @@ pub(crate) struct Route {
     pub addresses: Vec<SocketAddr>,
     /// Which address to use; counted up when one fails.
     preferred: Arc<AtomicUsize>,
+    /// When it last confirmed this member's log.
+    confirmed: Arc<Mutex<Option<Instant>>>,
+    named: Named,
     client: PeerClient,
     removed: watch::Sender<bool>,
     pulses: Arc<PulseKeeper>,
@@ -67,9 +73,10 @@ impl Route {
     /// Ask on the preferred address; if that fails, the next call goes to the next one.
     pub(crate) async fn call(&self, request: PeerRequest, timeout: Duration) -> Result<PeerResponse, RouteError> {
         let turn = self.preferred.load(Ordering::Relaxed);
-        let count = self.addresses.len();
-        let address = turn.checked_rem(count).and_then(|index| self.addresses.get(index));
-        let address = *address.ok_or(RouteError::NoAddress(self.member))?;
+        let named = self.named.lock().unwrap_or_else(PoisonError::into_inner).get(&self.member).copied();
+        let addresses = self.addresses.iter().copied().chain(named.filter(|named| !self.addresses.contains(named)));
+        let address = turn.checked_rem(addresses.clone().count()).and_then(|index| addresses.clone().nth(index));
+        let address = address.ok_or(RouteError::NoAddress(self.member))?;
         let mut guard = Turn { route: self, turn, failed: true };
         let answer = self.client.call(address, Some(self.member), request, timeout).await;
         guard.failed = answer.is_err();
@@ -77,6 +84,10 @@ impl Route {
             self.removed.send_replace(true);
         }
         Ok(answer?)
+    }
+
+    pub(crate) fn has_confirmed_within(&self, time: Duration) -> bool {
+        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < time)
     }
 
     async fn raft<Q: Serialize, A: DeserializeOwned>(
@@ -89,7 +100,9 @@ impl Route {
             PeerResponse::Raft { body } => {
                 serde_json::from_slice(&body).map_err(|_| RouteError::Unexpected(self.member))
             }
-            PeerResponse::Failed(reason) => Err(RouteError::Refused { member: self.member, reason }),
+            PeerResponse::Failed(reason) | PeerResponse::Stopped { why: reason, .. } => {
+                Err(RouteError::Refused { member: self.member, reason })
+            }
             _ => Err(RouteError::Unexpected(self.member)),
         }
     }
@@ -120,12 +133,13 @@ pub(crate) struct Network {
     /// Whether a member said that this one was removed from the pool.
     removed: watch::Sender<bool>,
     routes: Arc<Mutex<HashMap<MemberId, Route>>>,
+    named: Named,
     pulses: Arc<PulseKeeper>,
 }
 
 impl Network {
     pub(crate) fn new(client: PeerClient, pulses: Arc<PulseKeeper>) -> Self {
-        Self { client, removed: watch::Sender::new(false), routes: Arc::default(), pulses }
+        Self { client, removed: watch::Sender::new(false), routes: Arc::default(), named: Arc::default(), pulses }
     }
 
     /// The one route to a member, which knows what address worked last. Routes to members that were removed stay,
@@ -137,9 +151,16 @@ impl Network {
             return route.clone();
         }
         let (client, removed, pulses) = (self.client.clone(), self.removed.clone(), Arc::clone(&self.pulses));
-        let route = Route { member, addresses, preferred: Arc::default(), client, removed, pulses };
+        // The consensus library can keep the route with the old addresses.
+        let confirmed = routes.get(&member).map(|old| Arc::clone(&old.confirmed)).unwrap_or_default();
+        let named = Arc::clone(&self.named);
+        let route = Route { member, addresses, preferred: Arc::default(), confirmed, named, client, removed, pulses };
         routes.insert(member, route.clone());
         route
+    }
+
+    pub(crate) fn also_try(&self, member: MemberId, address: SocketAddr) {
+        self.named.lock().unwrap_or_else(PoisonError::into_inner).insert(member, address);
     }
 
     /// This member's pool was continued without it.
@@ -192,7 +213,11 @@ impl RaftNetwork<TypeConfig> for Route {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<AppendEntriesResponse<NodeId>> {
-        self.rpc(RaftKind::Append, &rpc, &option).await
+        let answer = self.rpc(RaftKind::Append, &rpc, &option).await;
+        if matches!(answer, Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_))) {
+            *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
+        answer
     }
 
     async fn install_snapshot(

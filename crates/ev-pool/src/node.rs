@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::alone::{self, AloneError};
+use crate::disk::DiskWatch;
 use crate::driver;
 use crate::election::{DETECTION_MIN, ElectionTimes};
 use crate::histories::{self, Histories};
@@ -169,6 +170,9 @@ pub(crate) struct Shared {
     /// What this member has confirmed and the pool master does not know, if there is such a thing.
     pub contradiction: OnceLock<String>,
     pub pulses: Arc<PulseKeeper>,
+    pub disk: DiskWatch,
+    /// The first error that writing the database has given.
+    pub write_failure: watch::Receiver<Option<String>>,
     pub leadership: watch::Sender<Leadership>,
     pub confirmations: mpsc::Sender<oneshot::Sender<Result<(), crate::propose::ConfirmError>>>,
     pub silent: Silent,
@@ -224,6 +228,7 @@ impl PoolNode {
         if let Some(vote) = contents.vote.as_mut().filter(|vote| vote.leader_id.node_id == me.member.0) {
             vote.committed = false;
         }
+        let disk = DiskWatch::start(dir.clone()).map_err(OpenError::Thread)?;
         let pulses =
             PulseKeeper::new(me, dir, writer.clone(), (found, config.was_member), std::mem::take(&mut contents.pulses));
         let pulses = Arc::new(pulses);
@@ -249,6 +254,8 @@ impl PoolNode {
             outdated,
             contradiction: OnceLock::new(),
             pulses,
+            disk,
+            write_failure: writer.failure.clone(),
             leadership: watch::channel(Leadership::default()).0,
             confirmations,
             silent: Silent::default(),
@@ -257,24 +264,29 @@ impl PoolNode {
             cant_lead: AtomicBool::new(false),
             standing_down: AtomicBool::new(false),
         });
-        let mut tasks = JoinSet::new();
-        if me.role == Role::Host {
-            tasks.spawn(reserve::keep(path));
-        }
-        tasks.spawn(driver::drive_elections(Arc::clone(&shared)));
-        tasks.spawn(crate::propose::confirm_in_rounds(shared.raft.clone(), waiting));
-        let owned = Owned { tasks: Mutex::new(tasks), writer: Mutex::new(Some(thread)) };
+        let owned = Owned { tasks: Mutex::default(), writer: Mutex::new(Some(thread)) };
         let node = Self { shared, owned: Arc::new(owned) };
         node.accept_known_members();
-        node.spawn(keys::follow(node.downgrade()));
-        node.spawn(support::report(node.downgrade()));
+        node.spawn(crate::propose::confirm_in_rounds(node.shared.raft.clone(), waiting));
         node.spawn(pulse::tell_of_unsigned(Arc::clone(&node.shared.pulses), unsigned));
-        node.spawn(pulse::run(node.downgrade(), config.times.pulse));
-        match me.role {
-            Role::Host => node.spawn(histories::compare(node.downgrade())),
-            Role::Quorum => node.spawn(kept::have_signed(node.downgrade(), writer)),
-        }
+        node.start_tasks(path, writer, config.times);
         Ok(node)
+    }
+
+    fn start_tasks(&self, database: PathBuf, writer: store::Writer, times: RaftTimes) {
+        let shared = Arc::clone(&self.shared);
+        self.spawn(async move { shared.stop_after_write_failure().await });
+        self.spawn(driver::drive_elections(Arc::clone(&self.shared)));
+        self.spawn(keys::follow(self.downgrade()));
+        self.spawn(support::report(self.downgrade()));
+        self.spawn(pulse::run(self.downgrade(), times.pulse));
+        match self.shared.me.role {
+            Role::Host => {
+                self.spawn(reserve::keep(database));
+                self.spawn(histories::compare(self.downgrade()));
+            }
+            Role::Quorum => self.spawn(kept::have_signed(self.downgrade(), writer)),
+        }
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
@@ -353,10 +365,9 @@ impl PoolNode {
             applied: metrics.last_applied.map(|id| id.index),
             snapshot: metrics.snapshot.map(|id| id.index),
             snapshot_is_signed: self.shared.kept.is_signed(),
-            stopped: metrics
-                .running_state
-                .err()
-                .map(|fatal| fatal.to_string())
+            stopped: self
+                .shared
+                .stopped()
                 .or_else(|| self.shared.outdated.borrow().clone())
                 .or_else(|| self.shared.contradiction.get().cloned()),
             certainty: self.shared.pulses.certainty(),
@@ -364,8 +375,7 @@ impl PoolNode {
         }
     }
 
-    /// Ends when the consensus has stopped for good (its disk failed, say), with the reason. The process should then
-    /// end too and be started anew.
+    /// Ends when the consensus has stopped for good (its disk failed, say), with the reason.
     pub async fn failed(&self) -> String {
         let mut metrics = self.shared.raft.metrics();
         loop {
@@ -382,6 +392,11 @@ impl PoolNode {
     /// learns it so: nothing is sent to it any more. `false` if the node itself is gone first.
     pub fn removed(&self) -> impl Future<Output = bool> + Send + use<> {
         self.shared.network.removed()
+    }
+
+    /// From now on, this member looks for the other one at this address too. That is needed if the pool state has only old addresses.
+    pub fn also_try(&self, member: MemberId, address: SocketAddr) {
+        self.shared.network.also_try(member, address);
     }
 
     /// Tells the pool something that a person should know about this member's files. The pool master makes an event of it.
@@ -407,6 +422,9 @@ impl PoolNode {
             _ if self.shared.state.borrow().awaited.contains(&from.member) => Ok(PeerResponse::Failed(
                 "the pool has continued without this host, and takes it back within some seconds".to_owned(),
             )),
+            PeerRequest::Raft { .. } | PeerRequest::Standing if let Some(stopped) = self.shared.answer_if_stopped() => {
+                Ok(stopped)
+            }
             PeerRequest::Raft { kind, body } => Ok(self.shared.answer_raft(from, kind, &body).await),
             PeerRequest::Command { body } => Ok(self.answer_command(from, &body).await),
             PeerRequest::Standing => Ok(PeerResponse::Standing(self.shared.standing(from.member))),
@@ -415,6 +433,7 @@ impl PoolNode {
             other @ (PeerRequest::Report(_)
             | PeerRequest::Propose { .. }
             | PeerRequest::LibraryRead { .. }
+            | PeerRequest::SnapshotRead { .. }
             | PeerRequest::Dismiss
             | PeerRequest::Diagnose
             | PeerRequest::Continued { .. }
@@ -532,6 +551,7 @@ impl Shared {
             term: metrics.current_term,
             last_log: self.log.last_log_id().map(position_of),
             shown: Some(self.pulses.shown_to(asking)),
+            disk: self.disk.fault(),
         }
     }
 

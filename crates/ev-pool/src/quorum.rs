@@ -5,7 +5,7 @@
 //! go: `Command::MemberRemove`, the group lets go of it, [`dismiss`].
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ev_core::ids::MemberId;
 use ev_wire::frame::{Frame, FrameError, FrameKind, TooLarge};
@@ -21,6 +21,10 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 /// How long the whole exchange may take.
 const ENLIST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The consensus library waits 100 ms for each vote. The quorum server needs a part of that time for its disk.
+pub const ROUND_TRIP_MAX: Duration = Duration::from_millis(80);
+/// A quorum server is too far away if this number of round trips took too long.
+pub const DISTANCE_TRIALS: u32 = 5;
 const DISMISS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a quorum server was not taken into service.
@@ -31,6 +35,13 @@ pub enum EnlistError {
          the invitation is the one that it printed last"
     )]
     Connect { address: SocketAddr, source: std::io::Error },
+    #[error(
+        "it answers only after {} ms, and the limit is {} ms. Its vote would come too late when a host fails. Choose a \
+         machine that is nearer to the hosts",
+        .0.as_millis(),
+        ROUND_TRIP_MAX.as_millis()
+    )]
+    TooFar(Duration),
     #[error("the exchange with the quorum server broke: {0}; get a new invitation (ev-quorumd invite) and try again")]
     Stream(#[from] ReadError),
     #[error("the quorum server hung up; get a new invitation (ev-quorumd invite) and try again")]
@@ -69,15 +80,38 @@ pub async fn enlist(authority: &PoolAuthority, enlistment: &Enlistment) -> Resul
     tokio::time::timeout(ENLIST_TIMEOUT, exchange(authority, enlistment)).await.unwrap_or(Err(EnlistError::Timeout))
 }
 
-async fn exchange(authority: &PoolAuthority, enlistment: &Enlistment) -> Result<(), EnlistError> {
-    let invitation = &enlistment.invitation;
+/// Also returns the time of the handshake, which is one round trip.
+async fn connect(invitation: &Invitation) -> Result<(TlsStream<TcpStream>, Duration), EnlistError> {
     let address = invitation.address;
-    let connect = |source| EnlistError::Connect { address, source };
-    let tcp = TcpStream::connect(address).await.map_err(connect)?;
+    let failed = |source| EnlistError::Connect { address, source };
+    let tcp = TcpStream::connect(address).await.map_err(failed)?;
+    tcp.set_nodelay(true).map_err(failed)?;
     let connector = TlsConnector::from(client_config_pinned(invitation.fingerprint));
     let name = ServerName::try_from(ENLIST_SERVER_NAME).expect("a fixed DNS name");
-    let mut stream = connector.connect(name, tcp).await.map_err(connect)?;
+    let begun = Instant::now();
+    let stream = connector.connect(name, tcp).await.map_err(failed)?;
+    Ok((stream, begun.elapsed()))
+}
 
+/// Checks that a quorum server is near enough to vote. The invitation is not used up.
+///
+/// # Errors
+/// See [`EnlistError`].
+pub async fn check_distance(invitation: &Invitation) -> Result<(), EnlistError> {
+    let mut shortest = Duration::MAX;
+    for _ in 0..DISTANCE_TRIALS {
+        let connected = tokio::time::timeout(ENLIST_TIMEOUT, connect(invitation)).await;
+        shortest = shortest.min(connected.unwrap_or(Err(EnlistError::Timeout))?.1);
+        if shortest <= ROUND_TRIP_MAX {
+            return Ok(());
+        }
+    }
+    Err(EnlistError::TooFar(shortest))
+}
+
+async fn exchange(authority: &PoolAuthority, enlistment: &Enlistment) -> Result<(), EnlistError> {
+    let invitation = &enlistment.invitation;
+    let (mut stream, _) = connect(invitation).await?;
     let hello = Enlist {
         secret: invitation.secret.clone(),
         pool: authority.pool(),

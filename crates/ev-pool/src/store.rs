@@ -9,7 +9,7 @@ use openraft::storage::LogFlushed;
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::kept::SnapshotSignature;
 use crate::pulse::Found;
@@ -134,6 +134,8 @@ type Done = oneshot::Sender<Result<(), String>>;
 #[derive(Clone)]
 pub(crate) struct Writer {
     queue: mpsc::Sender<Write>,
+    /// The first error that writing has given.
+    pub failure: watch::Receiver<Option<String>>,
 }
 
 impl Writer {
@@ -181,21 +183,22 @@ pub(crate) fn open_or_put_aside(path: &Path) -> Result<(Found, Opened), OpenErro
 /// [`Writer`]s are gone.
 pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
     let database = |error: redb::Error| OpenError::Database { path: path.to_owned(), source: Box::new(error) };
-    let db = Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(|error| database(error.into()))?;
+    let db = create(path).map_err(database)?;
     create_tables(&db).map_err(database)?;
     let contents = read_all(&db, path)?;
     let (queue, operations) = mpsc::channel(QUEUE_MAX);
+    let (failed, failure) = watch::channel(None);
     let thread = std::thread::Builder::new()
         .name("pool-writer".to_owned())
-        .spawn(move || write_loop(&db, operations))
+        .spawn(move || write_loop(&db, operations, &failed))
         .map_err(OpenError::Thread)?;
-    Ok((contents, Writer { queue }, thread))
+    Ok((contents, Writer { queue, failure }, thread))
 }
 
 /// Puts a snapshot in the place of the whole log and of the one before, in one step. Nobody else may have the file open.
 pub(crate) fn begin_anew(path: &Path, snapshot: &StoredSnapshot) -> Result<(), OpenError> {
     let database = |error: redb::Error| OpenError::Database { path: path.to_owned(), source: Box::new(error) };
-    let db = Database::builder().set_cache_size(CACHE_BYTES).create(path).map_err(|error| database(error.into()))?;
+    let db = create(path).map_err(database)?;
     let last = snapshot.meta.last_log_id;
     let nobody = || oneshot::channel().0;
     // Whoever has a snapshot of a term has heard of that term.
@@ -207,6 +210,11 @@ pub(crate) fn begin_anew(path: &Path, snapshot: &StoredSnapshot) -> Result<(), O
     ];
     writes.extend(vote.map(|vote| Write::Vote { vote, done: nobody() }));
     write_batch(&db, &writes).map_err(database)
+}
+
+/// Without the check, redb trusts a file that was altered, and can panic.
+fn create(path: &Path) -> Result<Database, redb::Error> {
+    Ok(Database::builder().set_cache_size(CACHE_BYTES).set_check_integrity_on_open(true).create(path)?)
 }
 
 fn create_tables(db: &Database) -> Result<(), redb::Error> {
@@ -264,15 +272,16 @@ fn parse<T: DeserializeOwned>(bytes: Option<Vec<u8>>) -> Result<Option<T>, serde
     bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()
 }
 
-fn write_loop(db: &Database, mut queue: mpsc::Receiver<Write>) {
+fn write_loop(db: &Database, mut queue: mpsc::Receiver<Write>, failed: &watch::Sender<Option<String>>) {
     while let Some(first) = queue.blocking_recv() {
         let mut batch = vec![first];
         while let Some(next) = (batch.len() < BATCH_MAX).then(|| queue.try_recv().ok()).flatten() {
             batch.push(next);
         }
         let result = write_batch(db, &batch).map_err(|error| error.to_string());
-        if let Err(error) = &result {
-            tracing::error!(%error, "writing the pool's database failed: free space on its disk, or replace the disk, and restart");
+        if let Some(error) = result.as_ref().err().filter(|_| failed.borrow().is_none()) {
+            tracing::error!(%error, "writing the pool's database failed: free space on its disk, or repair the disk");
+            failed.send_replace(Some(error.clone()));
         }
         batch.into_iter().for_each(|write| write.finish(result.clone()));
     }
@@ -339,5 +348,38 @@ impl Write {
                 let _ = done.send(result);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_database_with_one_flipped_byte_is_put_aside_or_unchanged() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("raft.redb");
+        let (_, writer, thread) = open(&path).unwrap();
+        let vote = Vote::new(1_234_567, 1);
+        writer.durable(|done| Write::Vote { vote: json(&vote), done }).await.unwrap();
+        drop(writer);
+        thread.join().unwrap();
+        let whole = std::fs::read(&path).unwrap();
+        let in_value = whole.windows(7).enumerate().filter(|(_, bytes)| *bytes == b"1234567").map(|(at, _)| at);
+        let used_pages =
+            (0..whole.len()).step_by(4096).filter(|at| whole[*at..].iter().take(64).any(|byte| *byte != 0));
+        let in_heads = used_pages.flat_map(|at| [0, 2, 9, 13, 17, 30, 70].map(|within| at + within));
+        let mut put_aside = 0;
+        for at in in_value.chain(in_heads) {
+            let (folder, mut damaged) = (tempfile::tempdir().unwrap(), whole.clone());
+            let path = folder.path().join("raft.redb");
+            damaged[at] ^= 4;
+            std::fs::write(&path, damaged).unwrap();
+            match open_or_put_aside(&path).unwrap_or_else(|error| panic!("byte {at}: {error}")) {
+                (Found::Damaged(_), _) => put_aside += 1,
+                (_, (contents, ..)) => assert_eq!(contents.vote, Some(vote), "byte {at}"),
+            }
+        }
+        assert!(put_aside > 0);
     }
 }

@@ -21,11 +21,7 @@ use crate::watch;
 const WORKER_THREADS: usize = 2;
 
 pub fn run(config: Config) -> anyhow::Result<()> {
-    let filter = tracing_subscriber::EnvFilter::try_from_default_env()
-        .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(ev_pool::DEFAULT_LOG_FILTER));
-    // A log that can't be written (a full or failed disk) is no reason to end: without this, it would be a panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(|| Log).log_internal_errors(false);
-    log.with_ansi(false).init();
+    let _log = ev_log::start(ev_pool::DEFAULT_LOG_FILTER, Log);
     // Small machines often do other work as well, and the pool waits for this vote.
     ev_priority::raise(ev_priority::Rank::Pool);
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKER_THREADS).enable_all().build()?;
@@ -57,6 +53,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         () = admin::serve(socket, Arc::clone(&pools)) => {}
+        () = Arc::clone(&pools).keep_serving() => {}
         _ = terminate.recv() => tracing::info!("asked to end"),
         _ = tokio::signal::ctrl_c() => tracing::info!("interrupted"),
     }

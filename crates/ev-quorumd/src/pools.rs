@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use anyhow::Context;
 use ev_core::features::FeatureLevel;
@@ -28,6 +29,8 @@ use crate::{files, log};
 
 /// Most pools; one more is refused.
 pub const POOLS_MAX: usize = 32;
+/// Time between two attempts to start a pool that is not served.
+const RESTART_PAUSE: Duration = Duration::from_secs(2);
 
 /// What is kept of a pool beside certificates and log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,7 +121,7 @@ impl Pools {
             let path = entry?.path();
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             match name.parse() {
-                Ok(pool) => pools.take_up(PoolId(pool), &path).await,
+                Ok(pool) => pools.take_up(PoolId(pool), &path, None).await,
                 // Left over from an enlistment or dismissal that was cut off.
                 Err(_) => std::fs::remove_dir_all(&path).with_context(|| format!("removing {}", path.display()))?,
             }
@@ -126,12 +129,15 @@ impl Pools {
         Ok(pools)
     }
 
-    async fn take_up(self: &Arc<Self>, pool: PoolId, dir: &Path) {
+    /// `logged`: the reason of the last failure, which is not logged again.
+    async fn take_up(self: &Arc<Self>, pool: PoolId, dir: &Path, logged: Option<String>) {
         let served = match self.start(pool, dir, true).await {
             Ok(served) => served,
             Err(error) => {
                 let reason = format!("{error:#}");
-                tracing::error!(%pool, reason, "this pool can't be served");
+                if logged.as_ref() != Some(&reason) {
+                    tracing::error!(%pool, reason, "this pool can't be served; will retry");
+                }
                 let record = read_record(dir).unwrap_or(PoolRecord { name: String::new(), member: MemberId(0) });
                 let authority = std::fs::read_to_string(dir.join("authority.crt")).ok();
                 let authority = authority.and_then(|text| fingerprint_of_pem(&text).ok());
@@ -263,6 +269,33 @@ impl Pools {
         match &self.served().get(&pool)?.state {
             ServedState::Running { node, .. } => Some(node.clone()),
             ServedState::Failed(_) => None,
+        }
+    }
+
+    /// Starts pools again that could not be started, or that have stopped because of their disk. Runs until the task is ended.
+    pub async fn keep_serving(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(RESTART_PAUSE).await;
+            let _one_at_a_time = self.changing.lock().await;
+            let needs_it = |served: &Served| match &served.state {
+                ServedState::Running { node, .. } => node.can_start_again(),
+                ServedState::Failed(_) => true,
+            };
+            let stopped: Vec<PoolId> =
+                self.served().iter().filter(|(_, one)| needs_it(one)).map(|(id, _)| *id).collect();
+            for pool in stopped {
+                let starts = ServedState::Failed("it is being started again".to_owned());
+                let old = self.served().get_mut(&pool).map(|served| std::mem::replace(&mut served.state, starts));
+                let known = match old {
+                    Some(ServedState::Running { node, .. }) => {
+                        node.close().await;
+                        None
+                    }
+                    Some(ServedState::Failed(reason)) => Some(reason),
+                    None => None,
+                };
+                self.take_up(pool, &pools_dir(&self.state_dir).join(pool.to_string()), known).await;
+            }
         }
     }
 

@@ -39,6 +39,9 @@ pub struct AmConfig {
     pub link_listen: Vec<SocketAddr>,
     /// The partner's addresses in the order of preference; empty without a partner.
     pub link_partner: Vec<SocketAddr>,
+    /// Those of `link_partner` on which the hosts have found a fault. Streams use them only if no other path works.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub link_avoided: Vec<SocketAddr>,
     /// The partner host, if the VM has two hosts.
     pub partner: Option<HostId>,
     /// This host's certificate chain and key and the pool's certificate authority, in PEM files.

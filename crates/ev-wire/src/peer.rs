@@ -8,10 +8,11 @@ use ev_core::authority::{Authority, AuthorityChange};
 use ev_core::availability::master::Branch;
 use ev_core::detour;
 use ev_core::features::FeatureLevel;
-use ev_core::ids::{Generation, MemberId, NetworkId, VmId};
+use ev_core::ids::{Generation, MemberId, NetworkId, SnapshotId, VmId};
 use ev_core::pool::Continuation;
 use ev_core::pulse::{Heard, Shown};
 use ev_core::report::AmReport;
+use ev_core::troubles::DiskFault;
 use ev_core::vm::Vm;
 use serde::{Deserialize, Serialize};
 
@@ -79,6 +80,8 @@ pub enum PeerRequest {
     SignSnapshot { hash: String },
     /// The uplink of the asking host fails in this network. See [`ev_core::detour`]; the tunnel is named as the asking host sees it.
     Detour { network: NetworkId, request: detour::Request },
+    /// Give the next data of a disk in a snapshot, from `offset` on.
+    SnapshotRead { snapshot: SnapshotId, place: usize, offset: u64 },
 }
 
 /// One VM in a [`PeerRequest::Renew`], whose Availability Manager on the asking host has just shown that it works.
@@ -132,6 +135,19 @@ pub enum PeerResponse {
     /// The request was understood and failed; the text says what to do.
     Failed(String),
     Standing(Standing),
+    /// In place of [`Self::Standing`]: this member's consensus has stopped.
+    Stopped {
+        why: String,
+        disk: Option<DiskFault>,
+    },
+    /// Up to 1 MiB from `offset` on. Between the offset that was asked for and this one, the disk has only zeroes. No data: the end.
+    SnapshotPart {
+        offset: u64,
+        #[serde(with = "serde_bytes")]
+        data: Vec<u8>,
+        /// The space that the whole disk takes on the answering host.
+        taken_bytes: u64,
+    },
     Dismissed,
     /// Both are texts without secrets, and without anything of other pools.
     Diagnosis {
@@ -220,7 +236,12 @@ impl PeerResponse {
     pub fn is_for_hosts_only(&self) -> bool {
         matches!(
             self,
-            Self::Directive(_) | Self::Proposed(_) | Self::Renewed(_) | Self::Continued { .. } | Self::Detour(_)
+            Self::Directive(_)
+                | Self::SnapshotPart { .. }
+                | Self::Proposed(_)
+                | Self::Renewed(_)
+                | Self::Continued { .. }
+                | Self::Detour(_)
         )
     }
 }
@@ -236,6 +257,9 @@ pub struct Standing {
     /// Says whether it may vote for the asking member. `None`: an older version, which does not check this.
     #[serde(default)]
     pub shown: Option<Shown>,
+    /// What is wrong with the disk that has its copy of the pool state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskFault>,
 }
 
 /// Position in the consensus log. A greater one is the more recent one.

@@ -4,6 +4,7 @@ mod admission;
 mod client;
 mod server;
 mod speed;
+mod trial;
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -12,6 +13,7 @@ pub use admission::{Admission, Admitted, StrangerLimits};
 pub use client::{CallError, PeerClient};
 pub use server::{Door, Doors, PeerHandler, PeerServer, ServerStream, StreamHandler};
 pub use speed::{SpeedError, Throughput, measure};
+pub use trial::PathTrial;
 
 /// A future in a box, for traits that are used as objects.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
