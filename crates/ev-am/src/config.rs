@@ -177,6 +177,7 @@ pub mod tests {
             members: vec![MemberEndpoint { member: MemberId(1), address: "127.0.0.1:7001".parse().unwrap() }],
             known: Default::default(),
             link_listen: vec!["127.0.0.1:7101".parse().unwrap()],
+            link_avoided: Vec::new(),
             link_partner: vec!["127.0.0.2:7101".parse().unwrap()],
             partner: Some(MemberId(2)),
             certificate: "/etc/evenkeel/host.pem".into(),

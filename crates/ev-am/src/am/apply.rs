@@ -124,7 +124,7 @@ impl Am {
                     dial: self.config.link_partner.clone(),
                     disks: self.disks.ids(),
                 };
-                self.links = Some(Links::start(spec, side, self.outbox.links.clone()));
+                self.links.insert(Links::start(spec, side, self.outbox.links.clone())).avoid(&self.config.link_avoided);
             }
         }
     }
@@ -198,6 +198,9 @@ impl Am {
         let links_changed = new.partner != self.config.partner
             || new.link_listen != self.config.link_listen
             || new.link_partner != self.config.link_partner;
+        if let Some(links) = self.links.as_ref().filter(|_| new.link_avoided != self.config.link_avoided) {
+            links.avoid(&new.link_avoided);
+        }
         self.qemu.has_kvm = new.has_kvm;
         self.config = new;
         self.set_level3_limits();

@@ -2,11 +2,9 @@
 
 use ev_core::features::FeatureLevel;
 use ev_core::report::AmReport;
+use ev_core::troubles::{EMULATED, PARTNER_SILENT};
 
 use super::Am;
-
-const EMULATED: &str = "the guest is emulated (TCG) and slow, because KVM is missing. Enable virtualisation in the host's firmware, \
-                        and load kvm_amd or kvm_intel";
 
 impl Am {
     pub(super) fn report(&self) -> AmReport {
@@ -23,6 +21,7 @@ impl Am {
             troubles: self.troubles(),
             snapshots: self.snapshots.reports(),
             features: FeatureLevel::SUPPORTED,
+            addresses: vm.config.nics.iter().flat_map(|nic| self.learned.of(nic.place)).collect(),
         }
     }
 
@@ -44,7 +43,7 @@ impl Am {
             ));
         }
         if self.links.is_some() && !self.partner_heard {
-            troubles.push("the partner's AM is not heard on any path: look at its host and the private links".into());
+            troubles.push(PARTNER_SILENT.into());
         }
         troubles
     }

@@ -10,9 +10,10 @@
 //! ```
 //!
 //! Paths are numbered in the order of preference: private links first, the management network last. A stream is not moved from
-//! one private link to another: that would break what goes over it and win nothing.
+//! one private link to another: that would break what goes over it and win nothing. But a stream leaves a path on which the
+//! hosts have found a fault, as soon as a sound path answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ev_core::time::Instant;
@@ -74,13 +75,15 @@ enum Stream {
 pub struct Board {
     /// Since when each path has been up.
     paths: Vec<Option<Instant>>,
+    /// Paths that answer pings, and have a fault all the same.
+    avoided: BTreeSet<usize>,
     streams: BTreeMap<Channel, Stream>,
 }
 
 impl Board {
     #[must_use]
     pub fn new(paths: usize, channels: impl IntoIterator<Item = Channel>) -> Self {
-        let mut board = Self { paths: vec![None; paths], streams: BTreeMap::new() };
+        let mut board = Self { paths: vec![None; paths], avoided: BTreeSet::new(), streams: BTreeMap::new() };
         board.set_channels(channels);
         board
     }
@@ -90,6 +93,11 @@ impl Board {
         let mut before = std::mem::take(&mut self.streams);
         let mut stream_of = |channel: Channel| before.remove(&channel).unwrap_or(Stream::Idle { retry_at: Instant(0) });
         self.streams = channels.into_iter().map(|channel| (channel, stream_of(channel))).collect();
+    }
+
+    /// These paths are used only if no other one answers.
+    pub fn avoid(&mut self, paths: BTreeSet<usize>) {
+        self.avoided = paths;
     }
 
     /// Whether the partner answers on any path.
@@ -168,20 +176,21 @@ impl Board {
     }
 
     fn connect(&mut self, now: Instant, out: &mut Vec<LinkAction>) {
-        let Some(best) = self.paths.iter().position(Option::is_some) else { return };
+        let up = (0..self.paths.len()).filter(|path| self.paths[*path].is_some());
+        let Some(best) = up.min_by_key(|path| self.avoided.contains(path)) else { return };
         let steady = self.paths[best].is_some_and(|since| now >= since.after(MOVE_BACK_AFTER));
         let settled = self.paths[best].is_some_and(|since| now >= since.after(PRIVATE_LINK_WAIT));
         // The last of several.
         let management = Some(self.paths.len() - 1).filter(|last| *last > 0);
         let is_private = Some(best) != management;
+        let is_better_than = |path: usize| match (self.avoided.contains(&path), self.avoided.contains(&best)) {
+            (true, false) => settled,
+            _ => Some(path) == management && is_private && steady,
+        };
         for (channel, stream) in &mut self.streams {
             let old = match *stream {
                 Stream::Idle { retry_at } if now >= retry_at && (is_private || settled) => None,
-                Stream::Connected { path, move_at, .. }
-                    if Some(path) == management && is_private && steady && now >= move_at =>
-                {
-                    Some(path)
-                }
+                Stream::Connected { path, move_at, .. } if is_better_than(path) && now >= move_at => Some(path),
                 Stream::Idle { .. } | Stream::Connecting { .. } | Stream::Connected { .. } => continue,
             };
             *stream = Stream::Connecting { path: best, old };
@@ -261,6 +270,18 @@ mod tests {
         assert_eq!(step(&mut board, 14_101, LinkEvent::Tick), [LinkAction::Connect { channel: DISK, path: 0 }]);
         assert_eq!(step(&mut board, 14_102, LinkEvent::Connected { channel: DISK, path: 0 }), []);
         assert_eq!(step(&mut board, 14_103, LinkEvent::PathDown(MANAGEMENT)), []);
+    }
+
+    #[test]
+    fn a_stream_leaves_a_path_with_a_fault_if_there_is_a_sound_one_and_does_not_return() {
+        let mut board = connected_over(0);
+        board.avoid([0].into());
+        assert_eq!(step(&mut board, 2_000, LinkEvent::Tick), [], "it is the only one");
+        assert_eq!(step(&mut board, 2_000, LinkEvent::PathUp(1)), []);
+        assert_eq!(step(&mut board, 3_000, LinkEvent::Tick), [LinkAction::Connect { channel: DISK, path: 1 }]);
+        step(&mut board, 3_001, LinkEvent::Connected { channel: DISK, path: 1 });
+        board.avoid([].into());
+        assert_eq!(step(&mut board, 60_000, LinkEvent::Tick), []);
     }
 
     #[test]

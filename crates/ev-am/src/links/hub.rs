@@ -96,6 +96,7 @@ struct Hub {
     session_last: u64,
     learned: BTreeMap<u16, Vec<IpAddr>>,
     heard: bool,
+    avoided: BTreeSet<usize>,
 }
 
 /// Runs until its orders end or it is aborted.
@@ -123,6 +124,7 @@ pub async fn run(
         session_last: 0,
         learned: BTreeMap::new(),
         heard: false,
+        avoided: BTreeSet::new(),
     };
     hub.listen();
     hub.begin();
@@ -152,6 +154,12 @@ impl Hub {
             Order::StreamDown(channel) => {
                 self.cuts.remove(&channel);
                 self.board_step(LinkEvent::StreamDown { channel });
+            }
+            Order::Avoid(addresses) => {
+                self.avoided =
+                    (0..self.spec.dial.len()).filter(|path| addresses.contains(&self.spec.dial[*path])).collect();
+                self.board.avoid(self.avoided.clone());
+                self.board_step(LinkEvent::Tick);
             }
             Order::Learned { nic, addresses } => {
                 for control in self.controls.values() {
@@ -229,6 +237,7 @@ impl Hub {
     /// Starts what the present side does.
     fn begin(&mut self) {
         self.board = Board::new(self.spec.dial.len(), self.spec.channels());
+        self.board.avoid(self.avoided.clone());
         if self.side == Side::Dials {
             for path in 0..self.spec.dial.len() {
                 let (spec, pace) = (self.spec.clone(), self.pace.clone());

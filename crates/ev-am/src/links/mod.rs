@@ -57,6 +57,7 @@ pub enum Side {
 #[derive(Debug)]
 enum Order {
     StreamDown(Channel),
+    Avoid(Vec<SocketAddr>),
     Learned { nic: u16, addresses: Vec<IpAddr> },
 }
 
@@ -121,6 +122,11 @@ impl Links {
     /// Whoever had this stream gave it up, or found it ended.
     pub fn stream_down(&self, channel: Channel) {
         self.order(Order::StreamDown(channel));
+    }
+
+    /// From now on, streams use these addresses of the partner only if no other path works.
+    pub fn avoid(&self, addresses: &[SocketAddr]) {
+        self.order(Order::Avoid(addresses.to_vec()));
     }
 
     /// Tells the partner which addresses the guest uses.

@@ -114,7 +114,12 @@ impl Snapshots {
 
     /// `found` is what the storage had at `at` or later.
     fn believe(&mut self, at: Instant, found: BTreeMap<SnapshotId, Option<u64>>) {
-        self.copies.retain(|_, copy| !matches!(copy, Known::Complete { at: known, .. } if *known <= at));
+        self.copies.retain(|id, copy| match copy {
+            Known::Complete { at: known, .. } => *known > at,
+            // `evd` has fetched it since.
+            Known::Ended { since, .. } => *since > at || !found.contains_key(id),
+            Known::Filling(_) | Known::Moving { .. } => true,
+        });
         for (id, file_bytes) in found {
             self.copies.entry(id).or_insert(Known::Complete { at, file_bytes });
         }

@@ -82,6 +82,7 @@ impl Host {
             members: vec![MemberEndpoint { member: pool.master_id(), address: pool.address() }],
             known: Default::default(),
             link_listen: if partner.is_empty() { Vec::new() } else { vec![self.link] },
+            link_avoided: Vec::new(),
             link_partner: partner.to_vec(),
             partner: if partner.is_empty() { None } else { Some(other) },
             certificate: self.folder.join("host.pem"),
