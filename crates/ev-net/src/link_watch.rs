@@ -35,6 +35,8 @@ pub struct WatchedLink {
     pub index: u32,
     /// Whether the interface can carry frames.
     pub state: LinkState,
+    /// Whether the interface is a port of a bridge or a bond.
+    pub has_master: bool,
 }
 
 /// A task that keeps the state of all interfaces up to date. The task ends when this value is dropped.
@@ -117,7 +119,8 @@ fn apply(sender: &watch::Sender<States>, payload: NetlinkPayload<RouteNetlinkMes
 }
 
 fn watched(link: &LinkMessage) -> WatchedLink {
-    WatchedLink { index: link.header.index, state: state(link) }
+    let has_master = link.attributes.iter().any(|attribute| matches!(attribute, LinkAttribute::Controller(1..)));
+    WatchedLink { index: link.header.index, state: state(link), has_master }
 }
 
 fn state(link: &LinkMessage) -> LinkState {

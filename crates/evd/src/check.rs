@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ev_api::check::{CheckResult, Finding};
+use ev_core::troubles::{Firewall, ManagedUplink};
 use ev_image::room::Room;
 use ev_net::{LinksError, trial};
 use ev_vm::accelerator::WhyNotKvm;
@@ -16,8 +17,9 @@ use ev_vm::{Accelerator, Qemu, ram};
 
 use crate::config::{Config, ConfigError};
 use crate::facts::Machine;
-use crate::guest_support;
+use crate::uplinks::manager;
 use crate::users::Users;
+use crate::{firewall, guest_support};
 
 /// Tells Linux at its next start to have control groups of version 2 only.
 const UNIFY_CONTROL_GROUPS: &str = "echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX systemd.unified_cgroup_hierarchy=1\"' > \
@@ -53,6 +55,7 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     let mut findings = vec![linux];
     findings.extend(guests(config, is_new).await);
     findings.extend([vlans(trial::vlans().await), detours(trial::tunnels().await)]);
+    findings.extend([bridged_frames(firewall::find()), uplink_managers(config)]);
     findings.extend([io_uring(guest_support::io_uring_trouble()), control_groups()]);
     findings.push(swap(&read("/proc/swaps"), may_swap_daemon(config)));
     findings.extend([clock(), ports(config), room(&config.state_dir)]);
@@ -181,6 +184,23 @@ fn without_interfaces(check: &str, effect: &str, error: &LinksError) -> Finding 
     let repair =
         if let LinksError::NoModule { module, .. } = error { Some(format!("modprobe {module}")) } else { None };
     finding(check, CheckResult::Warning, format!("{effect}: {error}"), repair.as_deref())
+}
+
+fn bridged_frames(found: Option<Firewall>) -> Finding {
+    let Some(Firewall { why, repair }) = found else {
+        return finding("firewall", CheckResult::Ok, "no firewall drops the frames of VMs", None);
+    };
+    finding("firewall", CheckResult::Warning, format!("nobody can reach VMs on this machine: {why}"), Some(&repair))
+}
+
+/// Of the uplinks in `evd.toml`. An alert names those that were set with `ev`.
+fn uplink_managers(config: &Config) -> Finding {
+    let mut uplinks = config.networks.values().filter_map(|network| network.uplink.as_deref());
+    let Some(ManagedUplink { uplink, manager, repair }) = uplinks.find_map(manager::find) else {
+        return finding("uplinks", CheckResult::Ok, "no network manager takes an uplink of evd.toml", None);
+    };
+    let text = format!("{manager} configures the uplink {uplink}, and takes it out of its bridge at each reload");
+    finding("uplinks", CheckResult::Warning, text, Some(&repair))
 }
 
 fn control_groups() -> Finding {

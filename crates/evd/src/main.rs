@@ -14,6 +14,7 @@ mod errors;
 mod exports;
 mod facts;
 mod feed;
+mod firewall;
 mod guest_support;
 mod history;
 mod http;
@@ -34,7 +35,6 @@ use std::path::PathBuf;
 
 use anyhow::Context;
 use clap::Parser;
-use tracing_subscriber::EnvFilter;
 
 /// The control plane of one Evenkeel host.
 #[derive(Debug, Parser)]
@@ -72,10 +72,7 @@ fn main() -> anyhow::Result<()> {
     if let Some(past_s) = arguments.diagnose {
         return diagnose::run(&arguments.config, past_s);
     }
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(ev_pool::DEFAULT_LOG_FILTER));
-    // A log that can't be written (a full or failed disk) is no reason to end: without this, it would be a panic.
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).log_internal_errors(false);
-    log.with_ansi(false).init();
+    let _log = ev_log::start(ev_pool::DEFAULT_LOG_FILTER, std::io::stderr());
     ev_priority::raise(ev_priority::Rank::Pool);
     let config = config::Config::load(&arguments.config)?;
     if arguments.trust_this_copy {

@@ -14,6 +14,7 @@
 mod absence;
 mod ending;
 mod handle;
+pub mod manager;
 mod place;
 mod plan;
 
@@ -46,8 +47,8 @@ pub use ending::end_detours;
 use handle::Question;
 pub use handle::{Inbox, UplinksHandle, handle};
 use place::{Next, Place, ProbeQuestion, Surroundings, addresses, unused_tunnels};
-pub use plan::mtu_of;
 use plan::plans;
+pub use plan::{in_own_bridges, mtu_of};
 
 /// How often the uplinks are checked.
 const TICK: Duration = Duration::from_millis(50);
@@ -92,6 +93,7 @@ pub async fn run(app: Arc<App>, member: Arc<Member>, mut inbox: Inbox) {
         links,
         carriers: watch.states(),
         places: BTreeMap::new(),
+        bridged: BTreeSet::new(),
         done: JoinSet::new(),
         begun: clock::now(),
     };
@@ -114,7 +116,12 @@ pub async fn run(app: Arc<App>, member: Arc<Member>, mut inbox: Inbox) {
             }
             Some(question) = inbox.questions.recv() => work.answer(question).await,
             Some(Ok(done)) = work.done.join_next() => work.take(done).await,
-            _ = ticks.tick() => work.look().await,
+            _ = ticks.tick() => {
+                if work.has_lost_bridge() {
+                    rereads.reset_immediately();
+                }
+                work.look().await;
+            }
         }
         inbox.tell(work.places.iter().map(|(network, place)| place.report(*network, clock::now())).collect());
     }
@@ -126,6 +133,8 @@ struct Work {
     links: Links,
     carriers: watch::Receiver<BTreeMap<String, WatchedLink>>,
     places: BTreeMap<NetworkId, Place>,
+    /// The uplinks that were in a bridge at the last check.
+    bridged: BTreeSet<String>,
     /// Requests and probes under way.
     done: JoinSet<Done>,
     begun: Instant,
@@ -185,6 +194,15 @@ impl Work {
         if let Err(error) = removed.await {
             tracing::warn!(%error, "could not remove unused interfaces of earlier detours; will retry in 5 s");
         }
+    }
+
+    /// Whether an uplink has left its bridge since the last call. Another program may have taken it out.
+    fn has_lost_bridge(&mut self) -> bool {
+        let carriers = self.carriers.borrow();
+        let uplinks = self.places.values().map(|place| place.plan.uplink());
+        let bridged: BTreeSet<String> =
+            uplinks.filter(|name| carriers.get(name).is_some_and(|link| link.has_master)).collect();
+        !std::mem::replace(&mut self.bridged, bridged).is_subset(&self.bridged)
     }
 
     async fn look(&mut self) {

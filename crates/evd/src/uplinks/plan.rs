@@ -44,6 +44,12 @@ pub fn plans(config: &Config, me: HostId, state: &PoolState) -> BTreeMap<Network
     state.networks.values().filter_map(plan).collect()
 }
 
+/// The interfaces that this host puts into bridges that Evenkeel has made.
+#[must_use]
+pub fn in_own_bridges(config: &Config, me: HostId, state: &PoolState) -> Vec<String> {
+    plans(config, me, state).values().filter(|plan| is_own_bridge(&plan.bridge)).map(Plan::uplink).collect()
+}
+
 /// The MTU of a bridge, in bytes.
 #[must_use]
 pub fn mtu_of(state: &PoolState, bridge: &str) -> u32 {

@@ -166,7 +166,8 @@ async fn an_uplink_that_appears_in_the_bridge_during_a_detour_is_taken_out_at_th
 
         let (now, heard) = (crate::clock::now(), BTreeSet::new());
         let tick = |place: &mut Place, index: u32| {
-            let carriers = BTreeMap::from([("up0".to_owned(), WatchedLink { index, state: LinkState::Up })]);
+            let carriers =
+                BTreeMap::from([("up0".to_owned(), WatchedLink { index, state: LinkState::Up, has_master: false })]);
             let around = Surroundings { state: &state, me: MemberId(1), links: &heard, carriers: &carriers };
             place.tick(now, &around, TunnelId::new(78));
         };
