@@ -1,6 +1,7 @@
 //! What this host does by itself, one file for each task. `start` starts them.
 
 pub mod audit;
+pub mod bridges;
 pub mod consensus_group;
 pub mod feed;
 pub mod heartbeat_targets;
@@ -17,8 +18,10 @@ pub mod notify;
 pub mod other_pools;
 pub mod own_maintenance;
 pub mod own_record;
+pub mod paths;
 pub mod scrub;
 pub mod scrub_copies;
+pub mod snapshot_copies;
 pub mod snapshots;
 pub mod snmp;
 pub mod web;

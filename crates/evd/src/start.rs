@@ -8,7 +8,7 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, RwLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use ev_core::features::FeatureLevel;
@@ -22,8 +22,9 @@ use tokio::sync::watch;
 
 use crate::app::App;
 use crate::background::{
-    audit, consensus_group, feed, heartbeat_targets, history, host_status, isolation, jobs, journal, keys, leases,
-    maintenance, master, notify, other_pools, own_maintenance, own_record, scrub, scrub_copies, snapshots, snmp, web,
+    audit, bridges, consensus_group, feed, heartbeat_targets, history, host_status, isolation, jobs, journal, keys,
+    leases, maintenance, master, notify, other_pools, own_maintenance, own_record, paths, scrub, scrub_copies,
+    snapshot_copies, snapshots, snmp, web,
 };
 use crate::config::Config;
 use crate::history::History;
@@ -35,6 +36,9 @@ use crate::pool::papers::{MemberFile, Phase};
 use crate::pool::reports::Live;
 use crate::pool::{self, membership, peer, repair};
 use crate::{uplinks, vms};
+
+/// Time between two attempts to listen on a private link.
+const BIND_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs the daemon until it is told to end.
 ///
@@ -105,6 +109,7 @@ async fn member(app: Arc<App>, file: MemberFile) -> anyhow::Result<Arc<Member>> 
         looked: vms::set_back::looked(&app),
         started: Instant::now(),
         library: app.library.clone(),
+        vms_folder: app.config.state_dir.join("vms"),
         node,
         identity,
         master,
@@ -112,6 +117,7 @@ async fn member(app: Arc<App>, file: MemberFile) -> anyhow::Result<Arc<Member>> 
         snmp: Mutex::default(),
         snmp_trouble: Mutex::default(),
         reaches_isolation: Mutex::default(),
+        found: Mutex::default(),
         running: Mutex::default(),
     });
     listen(&app, &member).await?;
@@ -126,25 +132,40 @@ async fn listen(app: &Arc<App>, member: &Arc<Member>) -> anyhow::Result<()> {
             format!("cannot listen on {address}; is management_address in evd.toml an address of this host, and the port free?")
         })
     };
-    let serve_peers = |listener| {
-        let handler = Arc::new(peer::Handler::new(Arc::downgrade(member)));
-        PeerServer::start(listener, member.identity.server_config(), handler)
-    };
     let https = bind(app.config.api_address()).await?;
-    let mut peer_servers = vec![serve_peers(bind(app.config.peer_address()).await?)?];
-    for address in &app.config.private_addresses {
-        // A private link that is down must not keep the host from its pool.
-        match bind(SocketAddr::new(*address, app.config.peer_port)).await {
-            Ok(listener) => peer_servers.push(serve_peers(listener)?),
-            Err(error) => tracing::error!(%error, "this private link is not used for the pool's own messages"),
-        }
-    }
+    let peers = serve_peers(member, bind(app.config.peer_address()).await?)?;
     let hosts = Arc::new(PoolHosts::new(member));
     let tls = member.identity.api_server_config();
     let mut running = member.running();
     running.tasks.spawn(http::serve_tls(https, tls, hosts, routes::all(Arc::clone(app))));
-    running.peer_servers = peer_servers;
+    running.peer_servers = vec![peers];
+    for address in &app.config.private_addresses {
+        running
+            .tasks
+            .spawn(listen_on_private_link(Arc::clone(member), SocketAddr::new(*address, app.config.peer_port)));
+    }
     Ok(())
+}
+
+fn serve_peers(member: &Arc<Member>, listener: TcpListener) -> std::io::Result<PeerServer> {
+    PeerServer::start(listener, member.identity.server_config(), Arc::new(peer::Handler::new(Arc::downgrade(member))))
+}
+
+/// A private link that is down must not keep the host from its pool. Its address can come much later, with the carrier.
+async fn listen_on_private_link(member: Arc<Member>, address: SocketAddr) {
+    let mut is_logged = false;
+    loop {
+        match TcpListener::bind(address).await.and_then(|listener| serve_peers(&member, listener)) {
+            // It serves until this task is ended.
+            Ok(_server) => std::future::pending().await,
+            Err(error) if !is_logged => {
+                tracing::warn!(%address, %error, "cannot listen on this private link yet; will retry")
+            }
+            Err(_) => {}
+        }
+        is_logged = true;
+        tokio::time::sleep(BIND_PAUSE).await;
+    }
 }
 
 /// Everything that runs while this host is a member.
@@ -183,6 +204,9 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
     tasks.spawn(audit::mark(app(), member()));
     tasks.spawn(own_record::keep_true(app(), member()));
     tasks.spawn(snapshots::remove_deleted(app(), member()));
+    tasks.spawn(snapshot_copies::fetch_lacking(app(), member()));
+    tasks.spawn(paths::watch(member()));
+    tasks.spawn(bridges::watch(app(), member()));
     tasks.spawn(scrub_copies::run(app(), member()));
     tasks.spawn(maintenance::run(member()));
     tasks.spawn(own_maintenance::follow(app(), member()));

@@ -1,7 +1,7 @@
 //! The pool master's work: one task owns the engine of `ev_core::availability::master`, tells it what happened, and
 //! proposes what it decides. On hosts that do not lead it only listens.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use ev_core::ids::{Generation, HostId, MemberId, VmId};
 use ev_core::pool::{Command, Outcome, PoolState, Refusal};
 use ev_core::report::AmReport;
 use ev_core::time::Instant;
-use ev_pool::Leadership;
+use ev_core::troubles::Answered;
+use ev_pool::{Leadership, VoterRole};
 use ev_wire::peer::{DirectedVm, Directive, RenewAnswer, RenewCall};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -61,7 +62,7 @@ struct Work {
     /// Alerts; the engine asks for them again until they are committed, so one batch goes at a time.
     alerts: JoinSet<()>,
     /// The question to the voters whether they are there.
-    voters: JoinSet<BTreeSet<MemberId>>,
+    voters: JoinSet<BTreeMap<MemberId, Answered>>,
     voters_asked: Option<Instant>,
     told_at: Option<Instant>,
     member: Arc<Member>,
@@ -137,8 +138,11 @@ impl Work {
     fn ask_voters(&mut self) {
         let now = clock::now();
         while let Some(answered) = self.voters.try_join_next() {
-            if let Ok(silent) = answered {
-                self.engine.voters_asked(now, &silent);
+            if let Ok(answers) = answered {
+                let voters = self.member.node.status().members.into_iter().filter(|one| one.role == VoterRole::Voter);
+                let silent = voters.map(|voter| voter.at.member).filter(|voter| !answers.contains_key(voter));
+                self.engine.voters_asked(now, &silent.collect());
+                self.engine.members_answered(now, answers);
             }
         }
         let due = self.voters_asked.is_none_or(|at| now.since(at) >= VOTERS_INTERVAL);
@@ -146,7 +150,7 @@ impl Work {
             self.voters_asked = Some(now);
             self.hear_hosts();
             let node = self.member.node.clone();
-            self.voters.spawn(async move { node.silent_voters().await });
+            self.voters.spawn(async move { node.try_members().await });
         }
     }
 
@@ -167,6 +171,7 @@ impl Work {
                 self.engine.host_storage_away(host.id, status.kept.storage_away);
                 self.engine.host_audit_trouble(host.id, status.audit_trouble);
                 self.engine.host_kvm_trouble(host.id, status.kvm_trouble);
+                self.engine.host_troubles(host.id, status.found);
                 self.engine.host_folders(host.id, status.folders);
             }
         }

@@ -49,7 +49,7 @@ pub async fn remove_deleted(app: Arc<App>, member: Arc<Member>) {
 }
 
 /// The VM's Availability Manager can still be filling the copy. A VM that has left this host has none.
-async fn remove(app: &Arc<App>, vm: VmId, id: SnapshotId, has_manager: bool) -> anyhow::Result<()> {
+pub async fn remove(app: &Arc<App>, vm: VmId, id: SnapshotId, has_manager: bool) -> anyhow::Result<()> {
     let run = app.vm_run(vm);
     if has_manager || process::is_alive(&files::am_pid(&run)) {
         let call = AmCall::SnapshotDelete { id };

@@ -53,6 +53,7 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         uplinks: member.uplinks.reports(),
         reaches_isolation: *member.reaches_isolation.lock().unwrap_or_else(PoisonError::into_inner),
         missing_drives,
+        found: member.found().clone(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! This host as a member of its pool: what the rest of the daemon asks it for. `start` makes it and starts its tasks.
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, PoolId};
 use ev_core::pool::{Author, Command, Outcome, PoolState};
+use ev_core::troubles::HostTroubles;
 use ev_pool::{PoolNode, ProposeError};
 use ev_snmp::Engine;
 use ev_wire::identity::Identity;
@@ -54,6 +56,8 @@ pub struct Member {
     pub peers: PeerClient,
     pub started: Instant,
     pub library: Library,
+    /// The default folder for replicas.
+    pub vms_folder: PathBuf,
     pub tls: Arc<rustls::ClientConfig>,
     /// This host's identity in SNMP, once it is needed.
     pub snmp: Mutex<Option<Engine>>,
@@ -61,6 +65,8 @@ pub struct Member {
     pub snmp_trouble: Mutex<Option<String>>,
     /// Whether this host reaches the isolation address, if it asks it.
     pub reaches_isolation: Mutex<Option<bool>>,
+    /// What this host's trials have found.
+    pub found: Mutex<HostTroubles>,
     pub running: Mutex<Running>,
 }
 
@@ -75,6 +81,10 @@ pub struct Running {
 impl Member {
     pub fn running(&self) -> MutexGuard<'_, Running> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn found(&self) -> MutexGuard<'_, HostTroubles> {
+        self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The keys that all hosts share.

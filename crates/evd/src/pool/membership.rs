@@ -94,13 +94,23 @@ pub async fn watch(app: Arc<App>) -> anyhow::Result<()> {
             biased;
             // A membership that was taken out of service stops its consensus itself.
             changed = memberships.changed() => changed?,
-            reason = member.node.failed() => {
+            reason = needs_restart(&member) => {
                 anyhow::bail!("the pool state's consensus has stopped ({reason}); start evd again");
             }
             true = member.node.removed() => was_removed(&app, &member).await,
             () = removed(&member) => was_removed(&app, &member).await,
         }
     }
+}
+
+/// Ends with the reason when the consensus has stopped and the system disk works. A daemon that could not start again would
+/// look like a dead host, although its VMs run.
+async fn needs_restart(member: &Member) -> String {
+    let reason = member.node.failed().await;
+    while !member.node.can_start_again() {
+        tokio::time::sleep(INTERVAL).await;
+    }
+    member.node.status().stopped.unwrap_or(reason)
 }
 
 /// Until the pool state shows that this host was in the pool and no longer is.

@@ -13,6 +13,7 @@ use ev_wire::identity::{Peer, Role};
 use ev_wire::peer::{PeerRequest, PeerResponse, ProposeRefusal, RenewCall};
 use ev_wire::transport::{BoxFuture, PeerHandler};
 
+use crate::background::snapshot_copies;
 use crate::pool::member::Member;
 
 /// How long a read index may take; then the asker is told that there is no master.
@@ -62,6 +63,9 @@ async fn answer(member: &Arc<Member>, from: Peer, request: PeerRequest) -> PeerR
         PeerRequest::Renew(calls) => renew(member, from.member, calls).await,
         PeerRequest::Propose { vm, seen, change } => propose(member, from, vm, seen, change).await,
         PeerRequest::LibraryRead { blake3, offset } => read_library(member, blake3, offset).await,
+        PeerRequest::SnapshotRead { snapshot, place, offset } => {
+            snapshot_copies::give(member, snapshot, place, offset).await
+        }
         PeerRequest::Detour { network, request } => match member.uplinks.ask(from.member, network, request).await {
             Some(answer) => PeerResponse::Detour(answer),
             None => PeerResponse::Failed("this host does not look after its uplinks now: ask again".to_owned()),

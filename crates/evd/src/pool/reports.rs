@@ -13,6 +13,7 @@ use ev_core::ids::{HostId, SnapshotId, StorageId, VmId};
 use ev_core::jobs::Progress;
 use ev_core::report::{AmReport, Level3Report, PutAside};
 use ev_core::time::Instant;
+use ev_core::troubles::HostTroubles;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -77,6 +78,9 @@ pub struct HostStatus {
     /// says why, and what a person can do.
     #[serde(default)]
     pub missing_drives: BTreeMap<VmId, String>,
+    /// What its trials have found.
+    #[serde(default)]
+    pub found: HostTroubles,
 }
 
 /// What this host keeps for no VM.

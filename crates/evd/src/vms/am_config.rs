@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use ev_core::features::FeatureLevel;
+use ev_core::ids::HostId;
 use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_core::vm::Vm;
 use ev_wire::am::{AmConfig, MemberEndpoint, Times, Turns};
@@ -32,6 +33,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         known: state.known_members(),
         link_listen: own.map_or_else(Vec::new, |own| links(own, vm)),
         link_partner: partner_record.map_or_else(Vec::new, |record| links(record, vm)),
+        link_avoided: partner_record.map_or_else(Vec::new, |record| faulty_links(state, member.host, record, vm)),
         partner: partner_record.map(|record| record.id),
         certificate: app.papers.certificate(),
         key: app.papers.key(),
@@ -66,4 +68,11 @@ fn links(record: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
     let port = record.link_port_base.saturating_add(vm.number);
     let all = record.private.iter().copied().chain(std::iter::once(record.peer.ip()));
     all.map(|address| SocketAddr::new(address, port)).collect()
+}
+
+/// The partner's addresses on paths that have an alert for both hosts.
+fn faulty_links(state: &PoolState, me: HostId, partner: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
+    let paths = (1..).take(partner.private.len()).chain([0]);
+    let is_faulty = |path: u8| [me, partner.id].iter().all(|host| state.fault_of_path(*host, path).is_some());
+    links(partner, vm).into_iter().zip(paths).filter(|(_, path)| is_faulty(*path)).map(|(address, _)| address).collect()
 }

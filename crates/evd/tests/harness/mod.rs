@@ -258,6 +258,7 @@ pub fn report(vm: VmId, host: HostId) -> AmReport {
         accelerator: None,
         level3: None,
         troubles: Vec::new(),
+        addresses: Vec::new(),
         snapshots: Vec::new(),
         features: FeatureLevel::SUPPORTED,
     }

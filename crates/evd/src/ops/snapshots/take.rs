@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ev_api::{ApiError, ErrorCode};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, SnapshotId, VmId};
 use ev_core::pool::{Command, PoolState, SnapshotChange, SnapshotPurpose, SnapshotStanding};
 use ev_core::snapshots::{Lack, Obstacle, Plan, Wanted, plan};
@@ -64,7 +65,7 @@ pub fn planned(member: &Member, state: &PoolState, vm: &Vm, wanted: Wanted) -> R
 pub fn notes(state: &PoolState, plan: &Plan) -> Vec<String> {
     let hosts: Vec<String> = plan.hosts.iter().map(|host| state.member_name(*host)).collect();
     let note = |(host, lack): &(HostId, Lack)| {
-        format!("{} {lack}, so the snapshot is only on {}", state.member_name(*host), hosts.join(" and "))
+        format!("{} {lack}, so the snapshot is only on {} for now", state.member_name(*host), hosts.join(" and "))
     };
     plan.left_out.iter().map(note).collect()
 }
@@ -163,6 +164,9 @@ async fn take_once(
     let (name, hosts) = (name.to_owned(), plan.hosts.clone());
     let begin = SnapshotChange::Begin { vm: vm.id, name, hosts, purpose };
     call.propose(Command::Snapshot { id, change: begin }).await?;
+    if wanted.host.is_some() && state.features >= FeatureLevel::FETCHED_SNAPSHOTS {
+        call.propose(Command::Snapshot { id, change: SnapshotChange::KeepSingle }).await?;
+    }
     let committed = match ask(call, &state, vm, id, &plan).await {
         Ok(change) => jobs::step(call, job, Some(Command::Snapshot { id, change })).await,
         Err(error) => Err(error),

@@ -21,9 +21,18 @@ use super::Path;
 /// A heartbeat is valid if it repeats one that was sent less than this time ago.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// A path loses packets from this number of short gaps within [`GAPS_WITHIN`] on: 2 % of its heartbeats. That ends with one gap.
+const GAPS_MANY: usize = 6;
+const GAPS_WITHIN: Duration = Duration::from_secs(30);
+/// More heartbeats in a row are lost by an outage, not by a bad cable.
+const GAP_BEATS_MAX: u64 = 3;
+
 /// What came from one host on one path.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Default)]
 struct Heard {
+    /// When heartbeats were found to be missing.
+    gaps: VecDeque<Instant>,
+    loses_packets: bool,
     /// The last sign of life.
     life: Option<(Beat, Instant)>,
     /// The newest heartbeat, be it valid or not. It is repeated to its sender.
@@ -89,9 +98,23 @@ impl Ear {
             }
             let is_news = |(last, _): (Beat, Instant)| beat.run != last.run || beat.sequence > last.sequence;
             if is_valid && heard.life.is_none_or(is_news) {
-                heard.life = Some((beat, now));
+                let before = heard.life.replace((beat, now)).map(|(last, _)| last).filter(|last| last.run == beat.run);
+                if before.is_some_and(|last| (2..=GAP_BEATS_MAX + 1).contains(&(beat.sequence - last.sequence))) {
+                    heard.gaps.truncate(GAPS_MANY - 1);
+                    heard.gaps.push_front(now);
+                }
             }
         });
+    }
+
+    /// Whether heartbeats of a host are lost on a path again and again.
+    pub fn loses_packets(&self, host: HostId, path: Path, now: Instant) -> bool {
+        self.with(|notes| {
+            let Some(heard) = notes.heard.get_mut(&(host, path)) else { return false };
+            let gaps = heard.gaps.iter().filter(|at| now.since(**at) < GAPS_WITHIN).count();
+            heard.loses_packets = gaps >= GAPS_MANY || (heard.loses_packets && gaps > 1);
+            heard.loses_packets
+        })
     }
 
     /// When each host last showed life on each path.
@@ -170,6 +193,20 @@ mod tests {
             }
         }
         assert_eq!(life(&ear), died);
+    }
+
+    #[test]
+    fn a_path_loses_packets_if_it_has_many_short_gaps_but_not_after_an_outage() {
+        let ear = Ear::default();
+        let hear = |numbers: std::ops::Range<u64>, arrives: fn(u64) -> bool| {
+            let at = |number| Instant(number * SECOND / 10);
+            numbers.clone().filter(|n| arrives(*n)).for_each(|n| ear.note(&heartbeat(beat(7, n), None), 0, at(n)));
+            ear.loses_packets(OTHER, 0, at(numbers.end))
+        };
+        assert!(!hear(0..300, |number| !(100..200).contains(&number)));
+        assert!(!hear(300..900, |number| number % 100 != 0));
+        assert!(hear(900..1_100, |number| number % 20 != 0));
+        assert!(hear(1_100..1_300, |_| true) && !hear(1_300..1_500, |_| true));
     }
 
     #[test]
