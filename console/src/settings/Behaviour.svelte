@@ -15,7 +15,7 @@
   const attempt = new Attempt();
   let isSaved = $state(false);
   /** What the fields show, in the units that they name. */
-  let shown = $state({ scrub: 0, kept: 0, rate: 0, sync: 0, blackout: 0, storage: 0, reserve: true });
+  let shown = $state({ scrub: 0, kept: 0, rate: 0, sync: 0, blackout: 0, storage: 0, lease: 0, detection: 0, reserve: true });
 
   function take(settings: Settings) {
     values = settings;
@@ -26,6 +26,8 @@
       sync: settings.sync_at_once ?? 1,
       blackout: settings.blackout_ms ?? 0,
       storage: (settings.storage_timeout_ms ?? 0) / 1000,
+      lease: (settings.lease_ms ?? 2000) / 1000,
+      detection: (settings.detection_ms ?? 400) / 1000,
       reserve: settings.memory_reserve ?? true,
     };
   }
@@ -42,6 +44,8 @@
       sync_at_once: shown.sync,
       blackout_ms: shown.blackout,
       storage_timeout_ms: Math.round(shown.storage * 1000),
+      lease_ms: Math.round(shown.lease * 1000),
+      detection_ms: Math.round(shown.detection * 1000),
       memory_reserve: shown.reserve,
     };
     take(await ask(api().PUT("/v1/settings", { body })));
@@ -58,6 +62,8 @@
     <label>Longest pause of a Level 3 guest, in ms <input type="number" min="20" max="1000" required bind:value={shown.blackout} /><small>Approximate. Less slows a busy guest more</small></label>
     <label>VMs of one host that send their memory at once <input type="number" min="1" required bind:value={shown.sync} /></label>
     <label>A disk may take this long to answer, in s <input type="number" min="0.5" max="60" step="any" required bind:value={shown.storage} /><small>Then VMs continue without it</small></label>
+    <label>A silent host counts as dead after, in s <input type="number" min="0.4" max="10" step="any" required bind:value={shown.detection} /><small>More bears longer network outages. Each takeover is later by as much</small></label>
+    <label>Lease, in s <input type="number" min="2" max="30" step="any" required bind:value={shown.lease} /><small>At least 1.5 s more. VMs at Levels 1 and 2 restart no earlier. It can be shortened only while no protected VM runs</small></label>
     <label>Keep memory free for protected VMs of other hosts <select bind:value={shown.reserve}><option value={true}>yes</option><option value={false}>no</option></select><small>An unprotected VM that needs this memory does not start</small></label>
   </Form>
   <p role="status" class="quiet">{isSaved ? "Saved. It is valid from now on." : ""}</p>

@@ -119,9 +119,37 @@ pub struct AlertView {
     /// The fields of its kind.
     #[serde(default)]
     pub details: Map<String, Value>,
+    /// Names the object, and says in a few words what is wrong. Empty: the host is of an older version.
+    #[serde(default)]
+    pub title: String,
+    /// The `id` of the alert that names the cause of this one. People need to see only that alert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consequence_of: Option<String>,
     pub message: String,
     /// What a person should do about it.
     pub action: String,
     /// Since when it is so, as far as this master knows.
     pub since: Timestamp,
+}
+
+impl AlertView {
+    /// The alerts that name a cause. A consequence is among them if its cause is not, because the caller may not see that one.
+    #[must_use]
+    pub fn causes<'a>(alerts: impl IntoIterator<Item = &'a Self> + Clone) -> Vec<&'a Self> {
+        let ids: std::collections::BTreeSet<&String> = alerts.clone().into_iter().map(|alert| &alert.id).collect();
+        alerts
+            .into_iter()
+            .filter(|alert| alert.consequence_of.as_ref().is_none_or(|cause| !ids.contains(cause)))
+            .collect()
+    }
+
+    /// The title, and then the message, which can begin with the title.
+    #[must_use]
+    pub fn lines(&self) -> Vec<&str> {
+        let rest = self
+            .message
+            .strip_prefix(&self.title)
+            .map_or(self.message.as_str(), |rest| rest.trim_start_matches(['.', ' ']));
+        [self.title.as_str(), rest].into_iter().filter(|line| !line.is_empty()).collect()
+    }
 }

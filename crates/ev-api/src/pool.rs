@@ -298,6 +298,13 @@ pub struct SettingsView {
     /// How long the storage of a replica may take for an operation before the VM continues without that replica; 500 to 60000.
     #[serde(default)]
     pub storage_timeout_ms: Option<u64>,
+    /// For this time, a host may run its protected VMs without an answer of the pool master; 2000 to 30000. After a failure, VMs at Levels
+    /// 1 and 2 restart no earlier. It must be at least 1500 more than `detection_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_ms: Option<u64>,
+    /// A host that is silent on every network for this time counts as dead; 400 to 10000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub detection_ms: Option<u64>,
     /// Names and addresses under which browsers reach the API, beside those of the hosts. In a request, they replace the earlier ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api_names: Option<Vec<String>>,
@@ -322,6 +329,15 @@ pub struct QuorumAdd {
     pub name: String,
     /// The line that `ev-quorumd invite` prints on the quorum server.
     pub invitation: String,
+}
+
+/// Where a host or quorum server is now, on the management network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct MemberLocation {
+    pub address: std::net::IpAddr,
+    /// The port for other members. `None`: as before.
+    #[serde(default)]
+    pub port: Option<u16>,
 }
 
 /// Where a quorum server is now.

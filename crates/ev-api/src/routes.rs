@@ -21,8 +21,8 @@ use crate::maintenance::{MaintenanceBegin, MaintenanceEnd, MaintenancePlan};
 use crate::network::{NetworkAdd, NetworkSettings, NetworkView};
 use crate::other_pool::{OtherPoolSet, OtherPoolView};
 use crate::pool::{
-    JoinToken, JoinTokenRequest, JoinedPool, PoolAlone, PoolCreate, PoolCreated, PoolJoin, PoolLeave, PoolView,
-    QuorumAdd, QuorumMove, SettingsView, TokenCreate, TokenCreated, TokenView,
+    JoinToken, JoinTokenRequest, JoinedPool, MemberLocation, PoolAlone, PoolCreate, PoolCreated, PoolJoin, PoolLeave,
+    PoolView, QuorumAdd, QuorumMove, SettingsView, TokenCreate, TokenCreated, TokenView,
 };
 use crate::receiver::{ReceiverSet, ReceiverTested, ReceiverView, SnmpReaderSet, SnmpReaderView};
 use crate::route::Nothing;
@@ -50,6 +50,8 @@ crate::routes! { documented
     CreatePool: Post "/v1/pool" (pool: PoolCreate) -> PoolCreated, ChangeMembership, Pool, Asked;
     /// Lets the host that is asked join the pool that issued the token.
     JoinPool: Post "/v1/pool/join" (how: PoolJoin) -> JoinedPool, ChangeMembership, Pool, Asked;
+    /// Tells the host that is asked where another member is now. It needs no pool master.
+    LocateMember: Put "/v1/pool/members/{member}/location" [member] (at: MemberLocation) -> Done, ChangeMembership, Pool, Asked;
     /// Lets the host that is asked go on as the pool's only host, when the others are lost.
     ContinueAlone: Post "/v1/pool/continue-alone" (how: PoolAlone) -> Done, ChangeMembership, Pool, Asked;
     /// Lets the host that is asked leave its pool.

@@ -98,6 +98,21 @@ pub enum Command {
         #[arg(long)]
         other_host_is_off: bool,
     },
+    /// Tell this host where another host or a quorum server is now, after all have got new addresses
+    #[command(
+        after_help = "Example, on alpha:\n  ev pool-locate beta 198.51.100.2\n  ev pool-locate third 198.51.100.3\n\n\
+                            First correct the configuration file of each machine, and restart its daemon. Then run the \
+                            command on each host, for each other member, until ev pool-show names a master."
+    )]
+    PoolLocate {
+        /// As `ev pool-show` shows it
+        member: String,
+        /// Its address on the management network
+        address: std::net::IpAddr,
+        /// Its port for other members, if that has changed too
+        #[arg(long)]
+        port: Option<u16>,
+    },
     /// Replace the keys that all hosts share, when somebody may have copied them
     #[command(
         after_help = "Removing a host does this, too. VMs keep running. All tokens end, and everybody is signed out."
@@ -522,8 +537,12 @@ since the repair stay as they are. The second command copies the old blocks to t
         #[arg(long)]
         follow: bool,
     },
-    /// List what is wrong now
-    AlertList,
+    /// List what is wrong now: one alert for each cause
+    AlertList {
+        /// Also list the consequences. JSON always has them
+        #[arg(long)]
+        all: bool,
+    },
     /// Print a completion script for a shell
     #[command(after_help = "Example:\n  ev completion bash > /etc/bash_completion.d/ev")]
     Completion { shell: clap_complete::Shell },

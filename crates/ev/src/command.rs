@@ -84,6 +84,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::HostLeave { end_pool } => host::leave(global, end_pool).await,
         Command::Maintenance(command) => maintenance::run(global, command).await,
         Command::PoolContinueAlone { other_host_is_off } => pool::continue_alone(global, other_host_is_off).await,
+        Command::PoolLocate { member, address, port } => pool::locate(global, member, address, port).await,
         other => {
             let client = connect::client(global)?;
             match other {

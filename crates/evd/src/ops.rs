@@ -28,6 +28,7 @@ mod labels;
 pub mod library;
 pub mod licence;
 mod link_speed;
+pub mod locate;
 pub mod maintenance;
 pub mod membership;
 pub mod moves;

@@ -26,6 +26,13 @@ pub struct SettingsArgs {
     /// Time after which a VM continues without a disk that does not answer. At Level 3, a third of this time
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(500..=60_000))]
     pub storage_timeout: Option<u64>,
+    /// Time for which a host may run its protected VMs without an answer of the pool master (2000 to 30000). VMs at Levels 1 and 2
+    /// restart no earlier after a failure. It can be shortened only while no protected VM runs
+    #[arg(long, value_name = "MILLISECONDS")]
+    pub lease: Option<u64>,
+    /// Time until a silent host counts as dead (400 to 10000). The lease must be at least 1500 longer
+    #[arg(long, value_name = "MILLISECONDS")]
+    pub detection: Option<u64>,
     /// Another name or address under which browsers reach the pool. Can be given several times, and replaces the earlier
     /// names; `none` removes them
     #[arg(long = "api-name", value_name = "NAME")]

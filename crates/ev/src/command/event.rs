@@ -11,25 +11,23 @@ use crate::output::{self, table, time};
 use crate::plain::plain;
 use crate::stream::Stream;
 
-/// What is wrong now.
-pub fn alert_table(alerts: &[AlertView]) -> String {
-    table(
-        ["SINCE", "SEVERITY", "OBJECT", "ALERT"],
-        alerts.iter().map(|alert| {
-            let text = format!("{}\nTo do: {}", alert.message, alert.action);
-            [time(alert.since), super::pool::severity(alert.severity), alert.object.clone(), text]
-        }),
-    )
+/// What is wrong now, the worst first. `all`: with the consequences of other alerts.
+pub fn alert_table(alerts: &[AlertView], all: bool) -> String {
+    let mut shown = if all { alerts.iter().collect() } else { AlertView::causes(alerts) };
+    shown.sort_by_key(|alert| (std::cmp::Reverse(alert.severity), alert.since));
+    let rows = shown.iter().map(|alert| {
+        let text = format!("{}\nTo do: {}", alert.lines().join("\n"), alert.action);
+        [time(alert.since), super::pool::severity(alert.severity), alert.object.clone(), text]
+    });
+    table(["SINCE", "SEVERITY", "OBJECT", "ALERT"], rows)
 }
 
-pub async fn alerts(client: &Client, format: Format) -> Result<(), Failure> {
+pub async fn alerts(client: &Client, format: Format, all: bool) -> Result<(), Failure> {
     let alerts = client.ask(ListAlerts {}).await?;
     output::show(
         format,
         &alerts,
-        |alerts| {
-            if alerts.is_empty() { "No alerts.".to_owned() } else { alert_table(alerts) }
-        },
+        |alerts| if alerts.is_empty() { "No alerts.".to_owned() } else { alert_table(alerts, all) },
     )
 }
 

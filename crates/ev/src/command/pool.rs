@@ -1,5 +1,7 @@
 //! `pool-*`, `login`, `token-*`, `library-list`.
 
+use std::net::IpAddr;
+
 use ev_api::client::Client;
 use ev_api::pool::{
     IsolationView, MemberKind, MemberView, PoolAlone, PoolCreate, SecondFactorFrom, SettingsView, TokenCreate,
@@ -91,10 +93,16 @@ pub async fn show(client: &Client, format: Format) -> Result<(), Failure> {
         }
         if !pool.alerts.is_empty() {
             text.push_str("\n\n");
-            text.push_str(&super::event::alert_table(&pool.alerts));
+            text.push_str(&super::event::alert_table(&pool.alerts, false));
         }
         text
     })
+}
+
+pub async fn locate(global: &Global, member: String, address: IpAddr, port: Option<u16>) -> Result<(), Failure> {
+    let request = ev_api::routes::LocateMember { member, at: ev_api::pool::MemberLocation { address, port } };
+    super::host::print_notes(&connect::local(global).ask(request).await?);
+    Ok(())
 }
 
 /// The address, and who reaches it.
@@ -164,6 +172,8 @@ pub async fn set(client: &Client, format: Format, wanted: SettingsArgs) -> Resul
         sync_at_once: wanted.sync_at_once,
         blackout_ms: wanted.blackout,
         storage_timeout_ms: wanted.storage_timeout,
+        lease_ms: wanted.lease,
+        detection_ms: wanted.detection,
         api_names: replacing(wanted.api_names),
         trusted_consoles: replacing(wanted.trusted_consoles),
         second_factor_from: wanted.second_factor.map(Into::into),
@@ -190,6 +200,8 @@ pub async fn set(client: &Client, format: Format, wanted: SettingsArgs) -> Resul
             ("Disks of deleted VMs", settings.deleted_kept_s.map_or("-".to_owned(), kept)),
             ("Blackouts", settings.blackout_ms.map_or("-".to_owned(), |ms| format!("at most about {ms} ms"))),
             ("Storage timeout", settings.storage_timeout_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))),
+            ("Lease", settings.lease_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))),
+            ("A silent host is dead after", settings.detection_ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))),
             ("Other names of the API", settings.api_names.as_deref().map_or_else(|| "-".to_owned(), names)),
             ("Trusted consoles", settings.trusted_consoles.as_deref().map_or_else(|| "-".to_owned(), names)),
             ("Memory to standbys", settings.sync_at_once.map_or("-".to_owned(), |vms| format!("{vms} VMs at once"))),

@@ -65,7 +65,7 @@ pub async fn dispatch(client: &Client, format: Format, command: Command) -> Resu
             follow(client, format, &done, TO_THE_END).await
         }
         Command::EventList { since, follow } => super::event::list(client, format, since, follow).await,
-        Command::AlertList => super::event::alerts(client, format).await,
+        Command::AlertList { all } => super::event::alerts(client, format, all).await,
         other => Err(Failure::local(format!("this command is not known here: {other:?}"))),
     }
 }

@@ -185,9 +185,8 @@ fn alert_lines(alerts: &[&AlertView]) -> String {
     if alerts.is_empty() {
         return "No alerts.".to_owned();
     }
-    let line =
-        |alert: &&AlertView| format!("{}  {}: {}", super::pool::severity(alert.severity), alert.object, alert.message);
-    alerts.iter().map(line).collect::<Vec<_>>().join("\n")
+    let line = |alert: &AlertView| format!("{}  {}", super::pool::severity(alert.severity), alert.lines().join(". "));
+    AlertView::causes(alerts.iter().copied()).into_iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 fn milliseconds(us: u64) -> String {

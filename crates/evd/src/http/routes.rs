@@ -47,6 +47,7 @@ fn this_host(routes: Routes) -> Routes {
 
 fn pool_wide(routes: Routes) -> Routes {
     routes
+        .on(async |call, LocateMember { member, at }| crate::ops::locate::locate(&call, &member, at).await)
         .on(async |call, ShowPool {}| pool::show(&call).await)
         .on(async |call, RenewKeys {}| pool::renew_keys(&call).await)
         .on(async |call, ListEvents { since }| events::list(&call, since).await)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ev_api::ApiError;
 use ev_api::event::{AlertView, EventView, EventsSince};
 use ev_core::access::{Action, Object, may};
-use ev_core::pool::{Alert, AlertKind, Author, Event, EventKind, PoolState};
+use ev_core::pool::{Alert, AlertKind, Author, Causes, Event, EventKind, PoolState};
 
 use super::{Call, view};
 use crate::clock::unix_ms_now;
@@ -81,10 +81,20 @@ pub async fn alerts_now(call: &Call, state: &PoolState) -> Vec<AlertView> {
     }
     if status.leadership.master.is_none() {
         let for_ms = u64::try_from(member.node.leaderless_for().as_millis()).unwrap_or(u64::MAX);
-        let why = member.node.silence().await.to_string();
+        let silence = member.node.silence().await;
+        let why = match state.members.get(&member.host).map(|known| known.peer) {
+            Some(known) if known != call.app.config.peer_address() && !silence.has_majority() => format!(
+                "this host has the address {} now, and the pool knows it at {known}. If the other members have new addresses too, \
+                 name each of them on each host: ev pool-locate MEMBER ADDRESS. Otherwise, {silence}",
+                call.app.config.peer_address()
+            ),
+            Some(_) | None => silence.to_string(),
+        };
         let since = unix_ms_now().saturating_sub(for_ms);
         add(since, &member.pool_name, AlertKind::NoPoolMaster { why });
     }
     let all = own.iter().map(|(key, alert)| (key, alert)).chain(&state.alerts);
-    all.filter(|(_, alert)| call.hears_of(state, &alert.object)).map(|(key, alert)| view::alert(key, alert)).collect()
+    let causes = Causes::of(state, &state.alerts);
+    let heard = all.filter(|(_, alert)| call.hears_of(state, &alert.object));
+    heard.map(|(key, alert)| view::alert(&causes, key, alert)).collect()
 }

@@ -46,11 +46,7 @@ pub async fn show(call: &Call) -> Result<PoolView, ApiError> {
         members: members.collect(),
         networks: if call.sees_all() { networks::views(member, &state) } else { Vec::new() },
         vms: state.vms.keys().filter(|vm| call.sees(&state, **vm)).count(),
-        survives: if master.is_some() {
-            survives(&state, voters.len())
-        } else {
-            "nothing, because it has no master now".to_owned()
-        },
+        survives: if master.is_some() { survives(now) } else { "nothing, because it has no master now".to_owned() },
         forecast,
         network_forecast,
         isolation: isolation::view(member, &state).filter(|_| call.sees_all()),
@@ -69,7 +65,7 @@ pub async fn who_works(member: &Member, state: &PoolState) -> (BTreeSet<MemberId
     let silent = if has_servers { member.node.silence().await.silent } else { Vec::new() };
     let is_online = |one: &pool::Member| match one.kind {
         pool::MemberKind::Host => member.is_online(one.id),
-        pool::MemberKind::QuorumServer => !silent.contains(&one.name),
+        pool::MemberKind::QuorumServer => !silent.contains(&one.name) && state.gets_vote_of(one.id),
     };
     let online = state.members.values().filter(|one| is_online(one)).map(|one| one.id).collect();
     (voters, online)
@@ -129,11 +125,18 @@ fn network_view(state: &PoolState, failure: Failure, mut vms: Vec<OutlookView>) 
 }
 
 /// Which failures the pool survives by its votes, in words.
-fn survives(state: &PoolState, voters: usize) -> String {
+fn survives(now: Now<'_>) -> String {
+    let (state, voters) = (now.state, now.voters.len());
     let hosts = state.hosts().count();
+    let online = state.hosts().filter(|host| now.online.contains(&host.id));
+    let needed = online.filter(|host| !After::new(now, Failure::Host(host.id)).can_decide());
+    let needed: Vec<&str> = needed.map(|host| host.name.as_str()).collect();
     let awaited: Vec<&str> = state.awaited_hosts().map(|host| host.name.as_str()).collect();
     match (hosts, voters) {
         (1, _) if !awaited.is_empty() => format!("nothing until {} is back", awaited.join(" and ")),
+        (2.., 2..) if !needed.is_empty() => {
+            format!("not the loss of {} now. ev alert-list says why", needed.join(" or "))
+        }
         (2, 2) if state.decides_by_isolation() => {
             "the loss of either host, if the other one reaches the isolation address".to_owned()
         }

@@ -1,6 +1,7 @@
 //! Quorum servers: added, moved to another address, and removed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use ev_api::pool::{QuorumAdd, QuorumMove};
@@ -38,6 +39,8 @@ pub async fn add(call: &Call, request: QuorumAdd) -> Result<Done, ApiError> {
 async fn enlist(call: &Call, name: String, invitation: Invitation) -> Result<Done, ApiError> {
     let member = &call.member;
     let address = invitation.address;
+    let not_added = |error| ApiError::new(ErrorCode::Refused, format!("quorum server {name} was not added: {error}"));
+    quorum::check_distance(&invitation).await.map_err(not_added)?;
     let record = PoolMember {
         id: MemberId(0),
         uuid: Uuid::new_v4(),
@@ -60,7 +63,7 @@ async fn enlist(call: &Call, name: String, invitation: Invitation) -> Result<Don
     let enlistment = Enlistment { invitation, pool_name: member.pool_name.clone(), member: id, name: name.clone() };
     if let Err(error) = quorum::enlist(&member.keys().authority, &enlistment).await {
         call.propose(Command::MemberRemove { id }).await?;
-        return Err(ApiError::new(ErrorCode::Refused, format!("quorum server {name} was not added: {error}")));
+        return Err(not_added(error));
     }
     let in_time = group(member, |status| status.members.iter().any(|one| one.at.member == id)).await;
     let mut notes = Vec::new();
@@ -152,6 +155,7 @@ pub async fn relocate(call: &Call, server: &str, to: QuorumMove) -> Result<Done,
             "set its address and port in /etc/evenkeel/quorumd.toml there, and restart it (systemctl restart ev-quorumd). Then try again",
         );
     }
+    check_distance(member, server, address).await?;
     call.propose(Command::MemberUpdate { member: Box::new(PoolMember { peer: address, ..server.clone() }) }).await?;
     let id = server.id;
     let is_there = |status: &PoolStatus| {
@@ -163,6 +167,22 @@ pub async fn relocate(call: &Call, server: &str, to: QuorumMove) -> Result<Done,
         vec!["the pool still uses the old address. It changes as soon as a majority of the voters answers".to_owned()]
     };
     Ok(Done::noting(notes))
+}
+
+/// Refuses an address at which the quorum server's vote would come too late.
+async fn check_distance(member: &Member, server: &PoolMember, address: SocketAddr) -> Result<(), ApiError> {
+    let mut shortest = Duration::MAX;
+    for _ in 0..quorum::DISTANCE_TRIALS {
+        let begun = tokio::time::Instant::now();
+        // It has just answered. If it does not now, the time says enough.
+        let _ = member.peers.call(address, Some(server.id), PeerRequest::Standing, ANSWER_TIMEOUT).await;
+        shortest = shortest.min(begun.elapsed());
+        if shortest <= quorum::ROUND_TRIP_MAX {
+            return Ok(());
+        }
+    }
+    let message = format!("{} was not moved to {address}: {}", server.name, quorum::EnlistError::TooFar(shortest));
+    Err(ApiError::new(ErrorCode::Refused, message))
 }
 
 pub async fn remove(call: &Call, server: &str) -> Result<Done, ApiError> {

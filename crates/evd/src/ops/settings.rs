@@ -23,6 +23,8 @@ fn view(settings: &Settings, api_names: &BTreeSet<String>, trusted_consoles: &BT
         sync_at_once: Some(settings.sync_at_once),
         blackout_ms: Some(settings.blackout_ms),
         storage_timeout_ms: Some(settings.storage_timeout_ms),
+        lease_ms: Some(settings.lease_ms),
+        detection_ms: Some(settings.detection_ms),
         api_names: Some(api_names.iter().cloned().collect()),
         trusted_consoles: Some(trusted_consoles.iter().cloned().collect()),
         second_factor_from: Some(settings.second_factor_from.into()),
@@ -41,6 +43,36 @@ const BLACKOUT_MS: std::ops::RangeInclusive<u64> = 20..=1_000;
 
 /// Below, a busy disk would count as hanging; above, guests would take the disk for failed.
 const STORAGE_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
+
+/// Below, an election would pause guests; above, a failed host would keep its VMs for too long.
+const LEASE_MS: std::ops::RangeInclusive<u64> = 2_000..=30_000;
+/// Below, a busy host would count as dead; above, the connections of a Level 3 guest would not outlast a takeover.
+const DETECTION_MS: std::ops::RangeInclusive<u64> = 400..=10_000;
+/// When the pool master dies, no lease is renewed until it counts as dead and another one is elected. The leases must outlast that.
+const ELECTION_MS: u64 = 1_500;
+
+/// Times that stay as they are are not checked.
+fn with_times(old: Settings, lease_ms: Option<u64>, detection_ms: Option<u64>) -> Result<Settings, ApiError> {
+    let (lease_ms, detection_ms) = (lease_ms.unwrap_or(old.lease_ms), detection_ms.unwrap_or(old.detection_ms));
+    if (lease_ms, detection_ms) == (old.lease_ms, old.detection_ms) {
+        return Ok(old);
+    }
+    for (what, ms, range) in [("lease", lease_ms, LEASE_MS), ("detection time", detection_ms, DETECTION_MS)] {
+        if !range.contains(&ms) {
+            let hint = format!("give {} to {} ms", range.start(), range.end());
+            return refuse(ErrorCode::Invalid, format!("a {what} of {ms} ms is out of range"), hint);
+        }
+    }
+    let needed_ms = detection_ms + ELECTION_MS;
+    if lease_ms < needed_ms {
+        let text = format!(
+            "with a detection time of {detection_ms} ms, a lease of {lease_ms} ms is too short: the death of the pool \
+             master would pause the VMs of all hosts"
+        );
+        return refuse(ErrorCode::Invalid, text, format!("give a lease of at least {needed_ms} ms"));
+    }
+    Ok(Settings { lease_ms, detection_ms, ..old })
+}
 
 pub async fn change(call: &Call, request: SettingsView) -> Result<SettingsView, ApiError> {
     // These decide who gets into the pool, so a stolen token must not change them.
@@ -68,6 +100,7 @@ pub async fn change(call: &Call, request: SettingsView) -> Result<SettingsView, 
         let text = format!("a storage timeout of {} ms is out of range", settings.storage_timeout_ms);
         return refuse(ErrorCode::Invalid, text, format!("give {low} to {high} ms"));
     }
+    settings = with_times(settings, request.lease_ms, request.detection_ms)?;
     settings.second_factor_from = request.second_factor_from.map_or(settings.second_factor_from, Into::into);
     settings.memory_reserve = request.memory_reserve.unwrap_or(settings.memory_reserve);
     // The console sends all settings. An address that is not new must not be refused because it is silent now.

@@ -5,7 +5,7 @@ mod vm;
 pub use ev_api::event::kind_and_details;
 use ev_api::event::{AlertView, EventView, Severity};
 use ev_api::pool::AddressView;
-use ev_core::pool::{self, Member, PoolState};
+use ev_core::pool::{self, Causes, Member, PoolState, Story};
 
 pub use vm::{disk_views, nic_model, vm_view};
 
@@ -17,7 +17,8 @@ pub fn event(state: &PoolState, event: &pool::Event) -> EventView {
 }
 
 #[must_use]
-pub fn alert(key: &str, alert: &pool::Alert) -> AlertView {
+pub fn alert(causes: &Causes<'_>, key: &str, alert: &pool::Alert) -> AlertView {
+    let Story { title, message, action, consequence_of } = causes.story(key, alert);
     let (kind, details) = kind_and_details(alert.kind.as_ref());
     AlertView {
         id: key.to_owned(),
@@ -25,8 +26,10 @@ pub fn alert(key: &str, alert: &pool::Alert) -> AlertView {
         object: alert.object.clone(),
         kind,
         details,
-        message: alert.text.clone(),
-        action: alert.action.clone(),
+        title,
+        consequence_of,
+        message,
+        action,
         since: timestamp(alert.since_unix_ms),
     }
 }
