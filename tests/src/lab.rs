@@ -146,6 +146,16 @@ impl TestLab {
         self.plan().mount_point(self.plan().node(host).expect("a host of the lab"), DiskKind::Further).join(name)
     }
 
+    /// Runs a shell command on a machine.
+    ///
+    /// # Panics
+    /// If it fails.
+    #[track_caller]
+    pub fn shell(&self, machine: &str, line: &str) {
+        let output = self.command(machine, "sh").expect("the machine is on").args(["-c", line]).output();
+        assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{line}: {output:?}");
+    }
+
     /// Signs that the hosts' bridges have made a loop in the VM network. The client has to send broadcasts meanwhile.
     pub fn loops_seen(&self) -> Vec<String> {
         self.owners.returned()

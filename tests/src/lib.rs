@@ -2,10 +2,12 @@
 //!
 //! Nothing here sleeps as a way of synchronising: it waits for a state that can be looked at, with a deadline.
 
+mod alerts;
 mod api;
 mod changed_qemu;
 mod client;
 mod console;
+mod far;
 mod forensics;
 mod guests;
 mod lab;
@@ -29,6 +31,7 @@ pub use api::Api;
 pub use changed_qemu::ChangedQemu;
 pub use client::{ClientError, in_client};
 pub use console::use_console;
+pub use far::Far;
 pub use guests::{BootSector, DebianGuest, Installer, TinyImage, net_snmp, programs};
 pub use lab::{TestLab, logged};
 pub use load::{Load, LoadReport, Service};

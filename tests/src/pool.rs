@@ -96,16 +96,21 @@ impl<'a> Pool<'a> {
     /// # Panics
     /// If the server does not answer or is refused.
     pub fn add_quorum_server(&self, name: &str) {
+        self.ok("h1", &["quorum-add", name, &self.invitation_of(name)]);
+    }
+
+    /// # Panics
+    /// If the quorum server makes none.
+    pub fn invitation_of(&self, name: &str) -> String {
         let node = self.lab.plan().node(name).expect("a quorum server of the lab");
         let config = self.lab.plan().config_path(node);
-        let invitation = eventually("an invitation of the quorum server", START_LIMIT, || {
+        eventually("an invitation of the quorum server", START_LIMIT, || {
             let mut command = self.lab.command(name, "ev-quorumd").map_err(|error| error.to_string())?;
             let output =
                 command.arg("--config").arg(&config).arg("invite").output().map_err(|error| error.to_string())?;
             let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
             if output.status.success() { Ok(text) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
-        });
-        self.ok("h1", &["quorum-add", name, &invitation]);
+        })
     }
 
     fn wait_for_voters(&self) {

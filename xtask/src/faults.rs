@@ -36,8 +36,16 @@ pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
         Output::Json => println!("{}", Value::Array(rows.clone())),
         Output::Table => println!("{}", table(&rows)),
     }
+    for row in rows.iter().filter(|row| !row["false_alert"].is_null()) {
+        eprintln!("Level {}, {}: the first alert was {}", row["level"], row["fault"], row["false_alert"]);
+    }
     let survived = rows.iter().filter(|row| row["ok"] == true).count();
-    ensure!(survived == rows.len(), "{} of {} faults were not survived", rows.len() - survived, rows.len());
+    ensure!(
+        survived == rows.len(),
+        "{} of {} faults were not survived, or had a false alert",
+        rows.len() - survived,
+        rows.len()
+    );
     ensure!(status.is_some_and(|status| status.success()), "not all faults were tried; the messages above say why");
     ensure!(!rows.is_empty(), "no fault's name contains {words:?}: leave the words out to try all faults");
     Ok(())
@@ -50,7 +58,8 @@ struct Fault<'a> {
     stood_still: [String; 3],
     /// Writes; `None`: not counted.
     lost: Option<u64>,
-    told: Vec<&'a str>,
+    /// Title and cure of the alert, at the first level that had one.
+    told: Option<(&'a str, &'a str)>,
 }
 
 /// In Markdown: one row for each fault.
@@ -59,7 +68,7 @@ fn table(rows: &[Value]) -> String {
     for row in rows {
         let name = row["fault"].as_str().unwrap_or_default();
         let index = faults.iter().position(|known| known.name == name).unwrap_or_else(|| {
-            faults.push(Fault { name, stood_still: Default::default(), lost: Some(0), told: Vec::new() });
+            faults.push(Fault { name, stood_still: Default::default(), lost: Some(0), told: None });
             faults.len() - 1
         });
         let fault = &mut faults[index];
@@ -68,22 +77,17 @@ fn table(rows: &[Value]) -> String {
             *cell = stood_still(row);
         }
         fault.lost = fault.lost.zip(row["lost"].as_u64()).map(|(before, more)| before + more);
-        for told in row["told"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            if !fault.told.contains(&told) {
-                fault.told.push(told);
-            }
-        }
+        fault.told = fault.told.or(row["told"][0].as_str().zip(row["told"][1].as_str()));
     }
-    let mut text =
-        "| fault | Level 1 | Level 2 | Level 3 | lost | what the administrator is told |\n|---|---|---|---|---|---|"
-            .to_owned();
+    let mut text = "| fault | Level 1 | Level 2 | Level 3 | lost | the alert |\n|---|---|---|---|---|---|".to_owned();
     for Fault { name, stood_still: [one, two, three], lost, told } in faults {
         let lost = match lost {
             Some(0) => "nothing".to_owned(),
             Some(writes) => format!("{writes} writes"),
             None => "not known".to_owned(),
         };
-        text += &format!("\n| {name} | {one} | {two} | {three} | {lost} | {} |", told.join("<br>"));
+        let told = told.map_or_else(|| "none".to_owned(), |(title, cure)| format!("**{title}**: {cure}"));
+        text += &format!("\n| {name} | {one} | {two} | {three} | {lost} | {told} |");
     }
     text
 }
@@ -101,17 +105,17 @@ mod tests {
 
     #[test]
     fn a_fault_has_one_row_with_what_happened_at_each_level() {
-        let told = ["h1: the host is down", "tiny: it runs without redundancy"];
+        let told = ["alpha is down", "check its power"];
         let fire = |level, seconds: f64, lost, told: &[&str]| json!({"fault": "a fire", "level": level, "stood_still_s": seconds, "lost": lost, "told": told, "ok": lost == 0});
         let dead =
             json!({"fault": "a flood", "level": 3, "stood_still_s": null, "lost": null, "told": [], "ok": false});
-        let text = table(&[fire(1, 8.0, 2, &told[..1]), fire(2, 1.2, 0, &told), dead]);
+        let text = table(&[fire(1, 8.0, 2, &[]), fire(2, 1.2, 0, &told), dead]);
         let lines: Vec<&str> = text.lines().skip(2).collect();
         assert_eq!(
             lines,
             [
-                "| a fire | 8.0 s | 1.2 s |  | 2 writes | h1: the host is down<br>tiny: it runs without redundancy |",
-                "| a flood |  |  | for ever | not known |  |"
+                "| a fire | 8.0 s | 1.2 s |  | 2 writes | **alpha is down**: check its power |",
+                "| a flood |  |  | for ever | not known | none |"
             ]
         );
     }

@@ -68,7 +68,7 @@ fn a_host_deletes_its_replica_only_when_the_time_is_over_and_the_other_host_has_
 }
 
 #[test]
-fn a_snapshot_survives_a_replaced_drive_and_the_end_of_its_other_host() {
+fn a_lost_or_damaged_copy_of_a_snapshot_is_fetched_again_and_survives_the_end_of_the_other_host() {
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny_on(&lab, "h1");
     let pool = protected.pool;
@@ -81,18 +81,32 @@ fn a_snapshot_survives_a_replaced_drive_and_the_end_of_its_other_host() {
             if listed.hosts == hosts { Ok(listed) } else { Err(format!("{listed:?}")) }
         })
     };
-    listed_on(&["h1", "h2"]);
+    let snapshot = listed_on(&["h1", "h2"]);
+    let [first, second] = ["h1", "h2"].map(|host| copy(&lab, host, &vm, &snapshot, 0));
+    let content = fs::read(&first).unwrap();
+    let is_fetched = |path: &Path| {
+        eventually("the copy to be fetched", LIMIT, || match fs::metadata(path) {
+            Ok(found) if usize::try_from(found.len()) == Ok(content.len()) => Ok(()),
+            found => Err(format!("{found:?}")),
+        });
+        assert!(fs::read(path).unwrap() == content, "the copies differ");
+        listed_on(&["h1", "h2"]);
+    };
     lab.fail_disk("h2", DiskKind::Storage).unwrap();
     load.wait_for_more(50, LIMIT);
     load.stop();
     lab.repair_disk("h2", DiskKind::Storage, RepairKind::Blank).unwrap();
-    let snapshot = listed_on(&["h1"]);
+    is_fetched(&second);
+    fs::File::options().write(true).open(&first).and_then(|file| file.set_len(1 << 20)).unwrap();
+    is_fetched(&first);
+    assert!(pool.ok("h1", &["event-list"]).contains("lacks copies of snapshots"));
     protected.in_sync("h1");
     pool.ok("h1", &["vm-move", "tiny"]);
     protected.in_sync("h1");
     pool.ok("h1", &["vm-unprotect", "tiny"]);
     wait_until_deleted(&replica(&lab, "h1", &vm));
-    assert!(copy(&lab, "h1", &vm, &snapshot, 0).exists());
+    listed_on(&["h2"]);
+    assert!(fs::read(&second).unwrap() == content);
     pool.ok("h1", &["snapshot-clone", "tiny", "monday", "again", "--wait"]);
 }
 

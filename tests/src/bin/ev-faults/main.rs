@@ -25,7 +25,7 @@ fn main() {
         failed += try_at(level, &faults);
     }
     if failed > 0 {
-        eprintln!("{failed} faults were not survived");
+        eprintln!("{failed} faults were not survived, or had a false alert");
         std::process::exit(1);
     }
 }

@@ -1,9 +1,10 @@
 //! One fault against a running guest: how long it stood still, what was lost, what the administrator was told.
 
+use std::cell::Cell;
 use std::time::Duration;
 
-use ev_api::event::{EventView, Severity};
-use ev_lab::Lab;
+use ev_api::event::AlertView;
+use ev_lab::{Lab, PowerState};
 use ev_tests::{
     Load, LoadReport, Pool, Protected, Service, System, TestLab, TinyGuest, TinyImage, eventually, in_client,
 };
@@ -15,8 +16,6 @@ const LIMIT: Duration = Duration::from_secs(180);
 /// Writes that must be acknowledged before the fault, during it, and after it.
 const WRITES: u64 = 20;
 const VM: &str = "tiny";
-/// Says what the machine that runs this lacks, which has nothing to do with any fault.
-const EMULATED: &str = "emulated (TCG)";
 
 /// A row of the table.
 #[derive(Debug, Serialize)]
@@ -27,15 +26,17 @@ pub struct Row {
     stood_still_s: f64,
     /// Acknowledged writes that were missing afterwards. `None`: the guest could not be asked.
     lost: Option<usize>,
-    /// Warnings and errors among the events.
-    told: Vec<String>,
+    /// The alert that names the cause, and its cure.
+    told: Option<(String, String)>,
+    /// The kind of the first alert, if it does not name the cause.
+    false_alert: Option<String>,
     pub ok: bool,
 }
 
 impl Row {
     /// The guest did not come back, or not with its redundancy.
     pub fn not_survived(fault: &'static str, level: u8) -> Self {
-        Self { fault, level, stood_still_s: f64::INFINITY, lost: None, told: Vec::new(), ok: false }
+        Self { fault, level, stood_still_s: f64::INFINITY, lost: None, told: None, false_alert: None, ok: false }
     }
 }
 
@@ -51,8 +52,8 @@ impl Sides {
     /// The text for readers who don't know this lab.
     fn without_names(&self, text: &str) -> String {
         let text: Vec<String> = text.split(' ').map(installed).collect();
-        let text = text.join(" ").replace(&self.active, "active host").replace(&self.other, "other host");
-        text.replace(VM, "VM").replace(QUORUM_SERVER, "quorum server")
+        let text = text.join(" ").replace(&self.active, "alpha").replace(&self.other, "beta");
+        text.replace(VM, "db01").replace(QUORUM_SERVER, "third")
     }
 }
 
@@ -73,7 +74,7 @@ impl<'a> Guest<'a> {
     /// If the guest is not as before in time.
     pub fn suffer(&mut self, fault: &Fault) -> Row {
         let sides = self.whole();
-        let newest = self.events(&sides.other).last().map_or(0, |event| event.number);
+        let newest = self.pool.newest_event(&sides.other);
         let load = Load::start(self.lab, self.seen.acknowledged, || TinyGuest::connect(TinyImage::ADDRESS));
         load.wait_for_more(WRITES, LIMIT);
         let lab: &Lab = self.lab;
@@ -82,6 +83,8 @@ impl<'a> Guest<'a> {
         if fault.is_survived_alone {
             load.wait_for_more(WRITES, LIMIT);
         }
+        let told = (!fault.alerts.is_empty()).then(|| self.alert_of(fault, &sides));
+        let told = told.map(|alert| (sides.without_names(&alert.title), sides.without_names(&alert.action)));
         (fault.end)(lab, &sides).expect("the lab can do it");
         load.wait_for_more(WRITES, LIMIT);
         self.whole();
@@ -92,23 +95,24 @@ impl<'a> Guest<'a> {
                 TinyGuest::connect(TinyImage::ADDRESS)?.missing(self.seen.acknowledged)
             })
         });
-        let mut told = Vec::new();
-        for event in self.events(&sides.other) {
-            let text = sides.without_names(&format!("{}: {}", event.object, event.message));
-            let is_of_machine = text.contains(EMULATED);
-            if event.number > newest && event.severity != Severity::Info && !is_of_machine && !told.contains(&text) {
-                told.push(text);
-            }
-        }
+        let first = self.pool.first_alert_after(&sides.other, newest);
+        let false_alert = first.filter(|kind| !fault.alerts.contains(&kind.as_str()));
+        let ok = lost.is_empty() && false_alert.is_none();
         let stood_still_s = (self.seen.longest_gap.as_secs_f64() * 10.0).round() / 10.0;
-        Row { fault: fault.name, level: self.level, stood_still_s, lost: Some(lost.len()), told, ok: lost.is_empty() }
+        Row { fault: fault.name, level: self.level, stood_still_s, lost: Some(lost.len()), told, false_alert, ok }
     }
 
-    fn events(&self, host: &str) -> Vec<EventView> {
-        eventually("the events", LIMIT, || self.pool.try_json(host, &["event-list"]))
+    /// Waits until a host that is switched on shows the alert that names the cause.
+    fn alert_of(&self, fault: &Fault, sides: &Sides) -> AlertView {
+        let is_on = |host: &&String| self.lab.power(host).is_ok_and(|power| power == PowerState::On);
+        let names_it = |alert: &AlertView| alert.kind.as_deref().is_some_and(|kind| fault.alerts.contains(&kind));
+        eventually("an alert that names the cause", LIMIT, || {
+            let mut hosts = [&sides.other, &sides.active].into_iter().filter(is_on);
+            hosts.find_map(|host| self.pool.causes(host).into_iter().find(names_it)).ok_or("there is none")
+        })
     }
 
-    /// Waits until the guest has its redundancy.
+    /// Waits until the guest has its redundancy, and the pool has no alert.
     fn whole(&self) -> Sides {
         let protected = Protected { lab: self.lab, pool: self.pool, vm: VM };
         let active = if self.level == 3 {
@@ -116,7 +120,7 @@ impl<'a> Guest<'a> {
         } else {
             protected.in_sync("h1").active.expect("it runs")
         };
-        let other = protected.other_than(&active);
-        Sides { active, other }
+        self.pool.alerts_end("h1");
+        Sides { other: protected.other_than(&active), active, far: Cell::default() }
     }
 }
