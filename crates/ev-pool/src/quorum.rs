@@ -13,7 +13,7 @@ use ev_wire::identity::{AuthorityError, Identity, Peer, PoolAuthority, Role, cli
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::quorum::{ENLIST_SERVER_NAME, Enlist, Invitation, QuorumMessage};
 use ev_wire::stream::{ReadError, read_frame, write_frame};
-use ev_wire::transport::{CallError, PeerClient};
+use ev_wire::transport::{CallError, PeerClient, StrangerLimits};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -105,6 +105,8 @@ pub async fn check_distance(invitation: &Invitation) -> Result<(), EnlistError> 
         if shortest <= ROUND_TRIP_MAX {
             return Ok(());
         }
+        // This host is still a stranger there, and must not take all places for strangers.
+        tokio::time::sleep(StrangerLimits::MEMBERS_ONLY.held_min).await;
     }
     Err(EnlistError::TooFar(shortest))
 }
