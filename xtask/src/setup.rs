@@ -9,7 +9,7 @@ use crate::run::{cargo, quiet, show};
 use crate::steps::step;
 
 /// Packages that the product, its guests, its tests and its benchmarks use.
-const PACKAGES: [&str; 28] = [
+const PACKAGES: [&str; 29] = [
     "busybox-static",
     "chromium",
     "cpio",
@@ -36,6 +36,7 @@ const PACKAGES: [&str; 28] = [
     "syslinux-common",
     "systemd",
     "tcpdump",
+    "tinyproxy-bin",
     "xfsprogs",
     "zstd",
 ];

@@ -20,6 +20,7 @@
   {/if}
   {#if fields.way === "webhook" || isWatchUrl}
     <label>Address <input type="url" required placeholder="https://" bind:value={fields.url} /></label>
+    <label>Proxy <input type="url" placeholder="http://SERVER:PORT" bind:value={fields.proxy} /><small>Only if the hosts need one</small></label>
   {:else}
     <label>{fields.way === "mail" ? "Mail server" : "Receiver’s address"} <input required bind:value={fields.server} /></label>
     <label>Port <input type="number" min="1" max="65535" required bind:value={fields.port} /></label>

@@ -8,7 +8,7 @@ test("a receiver that is changed keeps all that the person has not touched", () 
     { ...common, way: "mail", to: "ops@example.org", from: "pool@example.org", server: "mail.example.org", port: 465, security: "tls", user: "pool", authority: "PEM" },
     { ...common, way: "snmp", host: "192.0.2.5", port: 1162, user: null, confirmed: false },
     { ...common, way: "webhook", url: "https://example.org/hook", authority: null },
-    { ...common, way: "watch-url", url: "https://example.org/ping", authority: null },
+    { ...common, way: "watch-url", url: "https://example.org/ping", proxy: "http://proxy.example.org:3128", authority: null },
   ];
   for (const receiver of receivers) {
     const { name, trouble, waiting, ...kept } = receiver;

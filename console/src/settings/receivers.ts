@@ -16,6 +16,7 @@ export interface ReceiverFields {
   confirmed: boolean;
   /** Of a webhook and of a watch URL. */
   url: string;
+  proxy: string;
   /** The certificate of the authority that has issued the server's, in PEM. */
   authority: string;
   password: string;
@@ -34,6 +35,7 @@ export const NEW: ReceiverFields = {
   user: "",
   confirmed: true,
   url: "",
+  proxy: "",
   authority: "",
   password: "",
 };
@@ -47,11 +49,11 @@ export function toFields(one: ReceiverView): ReceiverFields {
       return { ...NEW, way, least, server: one.host, port: one.port, user: one.user ?? "", confirmed: one.confirmed };
     case "webhook":
     case "watch-url":
-      return { ...NEW, way, least, url: one.url, authority: one.authority ?? "" };
+      return { ...NEW, way, least, url: one.url, proxy: one.proxy ?? "", authority: one.authority ?? "" };
   }
 }
 
-export function fromFields({ way, least, to, from, security, server, port, user, confirmed, url, authority, password }: ReceiverFields): ReceiverSet {
+export function fromFields({ way, least, to, from, security, server, port, user, confirmed, url, proxy, authority, password }: ReceiverFields): ReceiverSet {
   const common = { least, password: password || null };
   switch (way) {
     case "mail":
@@ -59,8 +61,8 @@ export function fromFields({ way, least, to, from, security, server, port, user,
     case "snmp":
       return { way, host: server, port, user: user || null, confirmed, ...common };
     case "webhook":
-      return { way, url, authority: authority || null, ...common };
+      return { way, url, ...(proxy && { proxy }), authority: authority || null, ...common };
     case "watch-url":
-      return { way, url, authority: authority || null, ...common };
+      return { way, url, ...(proxy && { proxy }), authority: authority || null, ...common };
   }
 }

@@ -74,6 +74,9 @@ pub struct Webhook {
     /// The CA certificate that the server's is signed with, in PEM. Absent: one that the hosts' system trusts.
     #[serde(default)]
     pub authority: Option<String>,
+    /// `http://SERVER:PORT` of the proxy through which the URL is reached. Absent: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// A URL of a service outside of the site, which notices when all hosts are silent. The pool master calls it every minute, and sends it no events.
@@ -84,6 +87,9 @@ pub struct WatchUrl {
     /// The CA certificate that the server's is signed with, in PEM. Absent: one that the hosts' system trusts.
     #[serde(default)]
     pub authority: Option<String>,
+    /// `http://SERVER:PORT` of the proxy through which the URL is reached. Absent: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// How the connection to a mail server is protected.
@@ -160,8 +166,12 @@ impl From<pool::Way> for Way {
             pool::Way::Snmp(pool::Snmp { host, port, user, is_confirmed }) => {
                 Self::Snmp(Snmp { host, port, user, confirmed: is_confirmed })
             }
-            pool::Way::Webhook(pool::Webhook { url, authority }) => Self::Webhook(Webhook { url, authority }),
-            pool::Way::WatchUrl(pool::WatchUrl { url, authority }) => Self::WatchUrl(WatchUrl { url, authority }),
+            pool::Way::Webhook(pool::Webhook { url, authority, proxy }) => {
+                Self::Webhook(Webhook { url, authority, proxy })
+            }
+            pool::Way::WatchUrl(pool::WatchUrl { url, authority, proxy }) => {
+                Self::WatchUrl(WatchUrl { url, authority, proxy })
+            }
         }
     }
 }
@@ -180,8 +190,10 @@ impl From<Way> for pool::Way {
             Way::Snmp(Snmp { host, port, user, confirmed }) => {
                 Self::Snmp(pool::Snmp { host, port, user, is_confirmed: confirmed })
             }
-            Way::Webhook(Webhook { url, authority }) => Self::Webhook(pool::Webhook { url, authority }),
-            Way::WatchUrl(WatchUrl { url, authority }) => Self::WatchUrl(pool::WatchUrl { url, authority }),
+            Way::Webhook(Webhook { url, authority, proxy }) => Self::Webhook(pool::Webhook { url, authority, proxy }),
+            Way::WatchUrl(WatchUrl { url, authority, proxy }) => {
+                Self::WatchUrl(pool::WatchUrl { url, authority, proxy })
+            }
         }
     }
 }
@@ -199,7 +211,7 @@ mod tests {
         let newer = view(r#""way":"pigeon","loft":7"#);
         assert_eq!((newer.name.as_str(), newer.way, newer.waiting), ("anna", None, 2));
         let known = view(r#""way":"webhook","url":"https://example.org/hook""#);
-        let hook = Webhook { url: "https://example.org/hook".to_owned(), authority: None };
+        let hook = Webhook { url: "https://example.org/hook".to_owned(), authority: None, proxy: None };
         assert_eq!(known.way, Some(Way::Webhook(hook)));
     }
 }

@@ -28,6 +28,20 @@ const RETRY_LAST: Duration = Duration::from_secs(600);
 const CALL_INTERVAL: Duration = Duration::from_secs(60);
 /// Failures in a row from which on people are told in another way.
 const FAILURES_WORTH_AN_ALERT: u32 = 3;
+/// A message that is refused this often is replaced by a summary, so that newer events do not wait behind it for ever.
+const REFUSALS_MAX: u32 = 3;
+/// A server that asks for a longer pause is tried again after this time.
+const ASKED_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+
+/// What a server has said about another attempt.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Retry {
+    #[default]
+    Usual,
+    NotBefore(Duration),
+    /// It will not take this message, but perhaps another one.
+    Refused,
+}
 
 /// Whether an event is sent to this receiver. A receiver who was told of an alert is also told of its end. A watch URL gets no events.
 #[must_use]
@@ -75,6 +89,10 @@ pub struct Schedule {
     failures: u32,
     /// When the last message failed, and why.
     failed: Option<(Instant, String)>,
+    /// How many of the failures were [`Retry::Refused`].
+    refusals: u32,
+    /// The pause that the server has asked for at the last failure.
+    asked_pause: Duration,
 }
 
 impl Schedule {
@@ -87,7 +105,7 @@ impl Schedule {
         let since = *self.waits_since.get_or_insert(now);
         let from_last = |at: Instant, wait| now.since(at) >= wait;
         match &self.failed {
-            Some((at, _)) => from_last(*at, retry_wait(self.failures)),
+            Some((at, _)) => from_last(*at, retry_wait(self.failures).max(self.asked_pause)),
             None => from_last(since, FIRST_WAIT) && self.sent_at.is_none_or(|at| from_last(at, NEXT_WAIT)),
         }
     }
@@ -97,7 +115,7 @@ impl Schedule {
     pub fn is_call_due(&mut self, now: Instant) -> bool {
         self.waits_since.get_or_insert(now);
         match &self.failed {
-            Some((at, _)) => now.since(*at) >= retry_wait(self.failures).min(CALL_INTERVAL),
+            Some((at, _)) => now.since(*at) >= retry_wait(self.failures).min(CALL_INTERVAL).max(self.asked_pause),
             None => self.sent_at.is_none_or(|at| now.since(at) >= CALL_INTERVAL),
         }
     }
@@ -108,8 +126,23 @@ impl Schedule {
     }
 
     pub fn failed(&mut self, now: Instant, why: String) {
+        self.failed_with(now, why, Retry::Usual);
+    }
+
+    pub fn failed_with(&mut self, now: Instant, why: String, retry: Retry) {
         self.failures += 1;
         self.failed = Some((now, why));
+        self.refusals += u32::from(retry == Retry::Refused);
+        self.asked_pause = match retry {
+            Retry::NotBefore(pause) => pause.min(ASKED_PAUSE_MAX),
+            Retry::Usual | Retry::Refused => Duration::ZERO,
+        };
+    }
+
+    /// Whether a summary must follow at once if the next attempt is refused too.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.refusals + 1 >= REFUSALS_MAX
     }
 
     /// Whether the last message arrived, as far as this schedule knows.
@@ -220,5 +253,27 @@ mod tests {
             }
             prop_assert_eq!(told, times.len());
         }
+    }
+
+    #[test]
+    fn a_server_gets_the_pause_that_it_asks_for_up_to_an_hour() {
+        for (asked_s, waited_s) in [(1, 5), (120, 120), (86_400, 3_600)] {
+            let mut schedule = Schedule::default();
+            schedule.failed_with(at(0), "busy".to_owned(), Retry::NotBefore(Duration::from_secs(asked_s)));
+            assert_eq!((0..4_000).find(|now| schedule.is_due(at(*now), true)), Some(waited_s));
+            assert_eq!((0..4_000).find(|now| schedule.is_call_due(at(*now))), Some(waited_s));
+        }
+    }
+
+    #[test]
+    fn only_the_third_refusal_of_a_message_leads_to_a_summary() {
+        let mut schedule = Schedule::default();
+        let is_last = [Retry::Refused, Retry::Usual, Retry::Usual, Retry::Refused].map(|retry| {
+            schedule.failed_with(at(0), "no".to_owned(), retry);
+            schedule.is_last_attempt()
+        });
+        assert_eq!(is_last, [false, false, false, true]);
+        schedule.sent(at(1));
+        assert!(!schedule.is_last_attempt());
     }
 }

@@ -13,3 +13,16 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     }
     text
 }
+
+/// What a server has said, as one line that a terminal can show.
+pub fn in_one_line(text: &str) -> String {
+    text.replace(char::is_control, " ").split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// What to do if TLS has failed because nobody trusts the server's certificate. Empty for other errors.
+pub fn advice_on_trust(error: &str) -> &'static str {
+    if !error.contains("UnknownIssuer") {
+        return "";
+    }
+    ". If your own CA signed it, name that CA with --authority. Otherwise install or update the package ca-certificates"
+}

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ev_core::notify::Retry;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
@@ -18,7 +19,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-use crate::causes::with_causes;
+use crate::causes::{advice_on_trust, in_one_line, with_causes};
 
 /// Longest URL, in bytes.
 const URL_BYTES_MAX: usize = 2_000;
@@ -37,6 +38,7 @@ pub struct Place {
     uri: Uri,
     host: String,
     port: u16,
+    proxy: Option<Box<Self>>,
 }
 
 pub struct Answer {
@@ -45,6 +47,8 @@ pub struct Answer {
     pub redirect: Option<String>,
     /// The beginning, in one line.
     pub text: String,
+    /// The pause that the server asks for.
+    retry_after: Option<Duration>,
 }
 
 impl Answer {
@@ -52,6 +56,18 @@ impl Answer {
     pub fn said(&self) -> String {
         let text: String = self.text.chars().take(SHOWN_MAX).collect();
         if text.is_empty() { self.status.to_string() } else { format!("{}: {text}", self.status) }
+    }
+
+    /// What a refusal says about another attempt.
+    pub fn retry(&self) -> Retry {
+        let is_about_content = matches!(
+            self.status,
+            StatusCode::BAD_REQUEST
+                | StatusCode::PAYLOAD_TOO_LARGE
+                | StatusCode::UNSUPPORTED_MEDIA_TYPE
+                | StatusCode::UNPROCESSABLE_ENTITY
+        );
+        self.retry_after.map_or(if is_about_content { Retry::Refused } else { Retry::Usual }, Retry::NotBefore)
     }
 
     /// What to do if the server redirects to another one.
@@ -86,7 +102,20 @@ impl Place {
             return Err(format!("this URL names no server: {url:?}"));
         }
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        Ok(Self { is_tls, uri, host, port })
+        Ok(Self { is_tls, uri, host, port, proxy: None })
+    }
+
+    /// Sends all requests through this proxy, if there is one.
+    ///
+    /// # Errors
+    /// Why it can't be used.
+    pub fn through(self, proxy: Option<&str>) -> Result<Self, String> {
+        let Some(proxy) = proxy else { return Ok(self) };
+        let proxy = Self::of(proxy).map_err(|why| format!("the proxy can't be used: {why}"))?;
+        if proxy.is_tls || proxy.uri.port().is_none() || proxy.uri.path() != "/" {
+            return Err("give the proxy as http://SERVER:PORT, for example http://proxy.example.org:3128".to_owned());
+        }
+        Ok(Self { proxy: Some(Box::new(proxy)), ..self })
     }
 
     /// Sends JSON with these headers. `authority` is a certificate in PEM that is trusted beside those of the system.
@@ -111,9 +140,11 @@ impl Place {
     fn request(&self, method: Method, body: Vec<u8>) -> Result<Request<Full<Bytes>>, String> {
         let path = self.uri.path_and_query().map_or("/", |path| path.as_str());
         let host = self.uri.authority().map_or("", |authority| authority.as_str());
+        // Without TLS there is no tunnel, and the proxy needs the whole URL.
+        let is_whole = self.proxy.is_some() && !self.is_tls;
         Request::builder()
             .method(method)
-            .uri(path)
+            .uri(if is_whole { format!("http://{host}{path}") } else { path.to_owned() })
             .header(header::HOST, host)
             .header(header::USER_AGENT, concat!("Evenkeel/", env!("CARGO_PKG_VERSION")))
             .header(header::CONNECTION, "close")
@@ -123,15 +154,40 @@ impl Place {
 
     async fn send(&self, authority: Option<&str>, request: Request<Full<Bytes>>) -> Result<Answer, String> {
         let tls = if self.is_tls { Some(connector(authority.map(str::to_owned)).await?) } else { None };
-        let stream = self.connect().await.map_err(|error| self.refusal(&error))?;
+        let stream = match &self.proxy {
+            Some(proxy) => proxy.connect().await.map_err(|error| format!("the proxy {}", proxy.refusal(&error)))?,
+            None => self.connect().await.map_err(|error| self.refusal(&error))?,
+        };
         let Some(tls) = tls else { return self.ask(stream, request).await };
+        let stream = match &self.proxy {
+            Some(proxy) => {
+                self.tunnel(stream).await.map_err(|error| format!("the proxy {}", proxy.refusal(&*error)))?
+            }
+            None => stream,
+        };
         let name = ServerName::try_from(self.host.clone()).map_err(|error| self.refusal(&error))?;
-        let stream = tls.connect(name, stream).await.map_err(|error| {
-            let is_unknown = error.to_string().contains("UnknownIssuer");
-            let advice = if is_unknown { ". If your own CA signed it, name that CA with --authority" } else { "" };
-            format!("{}{advice}", self.refusal(&error))
-        })?;
+        let stream = tls.connect(name, stream).await;
+        let stream = stream.map_err(|error| self.refusal(&error) + advice_on_trust(&error.to_string()))?;
         self.ask(stream, request).await
+    }
+
+    /// Asks the proxy at the other end of the stream for a connection to this place.
+    async fn tunnel(&self, stream: TcpStream) -> Result<TcpStream, Box<dyn std::error::Error + Send + Sync>> {
+        let server = format!("{}:{}", self.uri.host().unwrap_or_default(), self.port);
+        let request = Request::connect(&server).header(header::HOST, &server).body(Full::<Bytes>::default())?;
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        let mut running = JoinSet::new();
+        running.spawn(connection.with_upgrades());
+        let response = sender.send_request(request).await?;
+        if !response.status().is_success() {
+            let status = response.status();
+            return Err(
+                format!("it answered {status}. It must let this machine reach {server} without a password").into()
+            );
+        }
+        // A server says nothing before the client's first message of TLS, so nothing was read ahead.
+        let parts = hyper::upgrade::on(response).await?.downcast::<TokioIo<TcpStream>>();
+        Ok(parts.map_err(|_| "the connection was lost")?.io.into_inner())
     }
 
     async fn connect(&self) -> io::Result<TcpStream> {
@@ -163,12 +219,21 @@ impl Place {
             text = text.replace(path, "(path)");
         }
         let redirect = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection());
-        Ok(Answer { status: response.status(), redirect: redirect.map(server_of), text })
+        let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|value| pause_of(value.to_str().ok()?));
+        Ok(Answer { status: response.status(), redirect: redirect.map(server_of), text, retry_after })
     }
 
     fn refusal(&self, error: &dyn std::error::Error) -> String {
         format!("{}:{}: {}", self.host, self.port, with_causes(error))
     }
+}
+
+/// `Retry-After` has seconds or a date.
+fn pause_of(retry_after: &str) -> Option<Duration> {
+    retry_after.trim().parse().ok().map(Duration::from_secs).or_else(|| {
+        let until = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(retry_after).ok()?;
+        until.duration_since(jiff::Timestamp::now()).try_into().ok()
+    })
 }
 
 /// A redirect to a path alone leads to the same server.
@@ -190,9 +255,7 @@ async fn beginning(response: &mut Response<Incoming>) -> String {
     // A server that has accepted the message and then says nothing more has accepted it.
     let _ = tokio::time::timeout(TEXT_TIMEOUT, read).await;
     bytes.truncate(TEXT_BYTES_MAX);
-    // The text is shown in terminals.
-    let text = String::from_utf8_lossy(&bytes).replace(char::is_control, " ");
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    in_one_line(&String::from_utf8_lossy(&bytes))
 }
 
 async fn connector(authority: Option<String>) -> Result<TlsConnector, String> {

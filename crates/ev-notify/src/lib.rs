@@ -13,6 +13,7 @@ mod webhook;
 
 use std::time::Duration;
 
+use ev_core::notify::Retry;
 use ev_core::pool::Way;
 pub use ev_snmp::Engine;
 pub use journal::{is_journal_wanted, write_audit_to_journal, write_to_journal};
@@ -31,6 +32,20 @@ pub struct Delivered {
     pub up_to: Option<u64>,
     /// What the other side answered, or why the message did not arrive: in a sentence for the person who set the receiver up.
     pub answer: Result<String, String>,
+    /// What the other side has said about another attempt.
+    pub retry: Retry,
+}
+
+/// Why a message did not arrive.
+struct Failure {
+    why: String,
+    retry: Retry,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self { why, retry: Retry::Usual }
+    }
 }
 
 /// The password and the identity that a delivery needs.
@@ -46,15 +61,16 @@ pub async fn deliver(way: &Way, means: Means, message: &Message, patience: Durat
     let delivery = async {
         match way {
             Way::Mail(mail) => mail::send(mail, means.secret, message).await,
-            Way::Snmp(snmp) => snmp::send(snmp, means, message, &mut up_to).await,
+            Way::Snmp(snmp) => Ok(snmp::send(snmp, means, message, &mut up_to).await?),
             Way::Webhook(hook) => webhook::send(hook, means, message, &mut up_to).await,
             Way::WatchUrl(watch) => watch_url::call(watch).await,
         }
     };
     let answer = tokio::time::timeout(patience, delivery).await;
-    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {} s", patience.as_secs())));
+    let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {} s", patience.as_secs()).into()));
     if answer.is_ok() {
         up_to = message.events.last().map(|event| event.number);
     }
-    Delivered { up_to, answer }
+    let retry = answer.as_ref().err().map_or(Retry::Usual, |failure| failure.retry);
+    Delivered { up_to, answer: answer.map_err(|failure| failure.why), retry }
 }

@@ -1,19 +1,26 @@
 //! Mail, by SMTP.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use ev_core::notify::Retry;
 use ev_core::pool::{Mail, MailSecurity};
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::{Mailbox, MessageBuilder};
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
+use tokio::net::{UdpSocket, lookup_host};
 
-use crate::causes::with_causes;
-use crate::{Message, PATIENCE};
+use crate::causes::{advice_on_trust, in_one_line, with_causes};
+use crate::{Failure, Message, PATIENCE};
 
-/// Most characters of a refusal that are kept. A server can answer with any number.
-const REFUSAL_MAX: usize = 300;
+/// Most characters of an answer that are kept. A server can answer with any number.
+const ANSWER_MAX: usize = 300;
+/// These codes refuse the sign-in, and with it every message (RFC 4954).
+const NOT_SIGNED_IN: std::ops::Range<u16> = 530..540;
 
-pub async fn send(mail: &Mail, password: Option<String>, message: &Message) -> Result<String, String> {
+pub async fn send(mail: &Mail, password: Option<String>, message: &Message) -> Result<String, Failure> {
     let letter = letter(mail, &message.id)?
         .subject(&message.subject)
         .header(ContentType::TEXT_PLAIN)
@@ -22,12 +29,39 @@ pub async fn send(mail: &Mail, password: Option<String>, message: &Message) -> R
     let mut server = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(&mail.server)
         .port(mail.port)
         .tls(tls(mail)?)
+        .hello_name(own_name(mail).await)
         .timeout(Some(PATIENCE));
     if let Some(user) = &mail.user {
         server = server.credentials(Credentials::new(user.clone(), password.unwrap_or_default()));
     }
     let answer = server.build().send(letter).await.map_err(|error| refusal(mail, &error))?;
-    Ok(format!("{} {}", answer.code(), answer.message().collect::<Vec<_>>().join(" ")))
+    Ok(shown(&format!("{} {}", answer.code(), answer.message().collect::<Vec<_>>().join(" "))))
+}
+
+/// A client must greet with its full name, or else with its address (RFC 5321, 4.1.4). Strict servers refuse a bare host name.
+async fn own_name(mail: &Mail) -> ClientId {
+    let name = ClientId::default();
+    if name.to_string().contains('.') {
+        return name;
+    }
+    match own_address(mail).await {
+        Some(IpAddr::V4(address)) => ClientId::Ipv4(address),
+        Some(IpAddr::V6(address)) => ClientId::Ipv6(address),
+        None => name,
+    }
+}
+
+/// The address from which this machine reaches the server. Connecting a UDP socket sends nothing.
+async fn own_address(mail: &Mail) -> Option<IpAddr> {
+    for server in lookup_host((mail.server.as_str(), mail.port)).await.ok()? {
+        let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        if let Ok(socket) = UdpSocket::bind((any, 0)).await
+            && socket.connect(server).await.is_ok()
+        {
+            return socket.local_addr().ok().map(|own| own.ip());
+        }
+    }
+    None
 }
 
 fn letter(mail: &Mail, id: &str) -> Result<MessageBuilder, String> {
@@ -58,7 +92,15 @@ fn tls(mail: &Mail) -> Result<Tls, String> {
     Ok(if mail.security == MailSecurity::Tls { Tls::Wrapper(parameters) } else { Tls::Required(parameters) })
 }
 
-fn refusal(mail: &Mail, error: &lettre::transport::smtp::Error) -> String {
+fn refusal(mail: &Mail, error: &lettre::transport::smtp::Error) -> Failure {
     let text = format!("{}:{}: {}", mail.server, mail.port, with_causes(error));
-    text.chars().take(REFUSAL_MAX).collect()
+    let is_refused = error.is_permanent() && error.status().is_some_and(|code| !NOT_SIGNED_IN.contains(&code.into()));
+    Failure {
+        why: shown(&text) + advice_on_trust(&text),
+        retry: if is_refused { Retry::Refused } else { Retry::Usual },
+    }
+}
+
+fn shown(answer: &str) -> String {
+    in_one_line(answer).chars().take(ANSWER_MAX).collect()
 }

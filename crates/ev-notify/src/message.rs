@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ev_core::pool::{AlertKind, Author, Event, EventKind};
+use ev_core::pool::{AlertKind, Author, Event, EventKind, Severity};
 use uuid::Uuid;
 
 use crate::entries::entries;
@@ -29,6 +29,8 @@ pub struct Message {
     pub events: Vec<Arc<Event>>,
     /// Names of those who asked for events, by the events' numbers.
     pub authors: BTreeMap<u64, String>,
+    /// It says only how many events there are, because the server refuses them.
+    pub is_summary: bool,
 }
 
 impl Message {
@@ -38,7 +40,10 @@ impl Message {
     pub fn of(pool: &str, events: Vec<Arc<Event>>) -> Self {
         let worst = events.iter().rev().max_by_key(|event| event.severity);
         let more = events.len().saturating_sub(1);
-        let head = worst.map_or_else(String::new, |event| format!("{}: {}", event.object, event.text));
+        let head = worst.map_or_else(String::new, |event| match &event.kind {
+            Some(EventKind::AlertBegan { alert }) => alert.title(&event.object),
+            _ => format!("{}: {}", event.object, event.text),
+        });
         let tail = if more == 0 { String::new() } else { format!(" (and {more} more)") };
         let room = SUBJECT_MAX.saturating_sub(pool.len() + tail.len());
         let head = if head.chars().count() > room { head.chars().take(room).chain(['…']).collect() } else { head };
@@ -56,6 +61,7 @@ impl Message {
             text: format!("{text}{}\n", if is_silence { SILENT } else { "ev alert-list shows what is wrong now." }),
             events,
             authors: BTreeMap::new(),
+            is_summary: false,
         }
     }
 
@@ -65,6 +71,23 @@ impl Message {
         let named = self.events.iter().filter_map(|event| Some((event.number, name(event.by.as_ref()?))));
         self.authors = named.collect();
         self
+    }
+
+    /// Takes the place of this message if the server refuses it. It has no text of any event, since that may be the reason.
+    #[must_use]
+    pub fn summary(self) -> Self {
+        let critical = self.events.iter().filter(|event| event.severity == Severity::Error).count();
+        let counts = format!("events: {}, of which critical: {critical}", self.events.len());
+        Self {
+            id: format!("summary.{}", self.id),
+            subject: format!("[{}] your server refused a message ({counts})", self.pool),
+            text: format!(
+                "Your server refused a message several times ({counts}).\n\
+                 ev event-list shows the events, and ev alert-list shows what is wrong now.\n"
+            ),
+            is_summary: true,
+            ..self
+        }
     }
 
     /// To try a receiver.
@@ -77,6 +100,7 @@ impl Message {
             text: format!("{text}\n"),
             events: Vec::new(),
             authors: BTreeMap::new(),
+            is_summary: false,
         }
     }
 }
@@ -90,7 +114,6 @@ pub fn id_of(pool: &str, events: &[Arc<Event>]) -> String {
 #[cfg(test)]
 mod tests {
     use ev_core::ids::MemberId;
-    use ev_core::pool::Severity;
 
     use super::*;
 
@@ -114,12 +137,9 @@ mod tests {
         assert_eq!(down.severity, Severity::Error);
         let simplex = event("db01", EventKind::VmStarted { host: "alpha".to_owned() });
         let message = Message::of("office", vec![down, simplex]);
-        assert_eq!(
-            message.subject,
-            "[office] beta: the host is down or cut off from the pool master on every network (and 1 more)"
-        );
+        assert_eq!(message.subject, "[office] beta is down (and 1 more)");
         assert!(message.text.contains("2025-12-17 19:33:20 UTC  beta\n"), "{}", message.text);
-        assert!(message.text.contains("To do: check its power and its network cables\n"), "{}", message.text);
+        assert!(message.text.contains("To do: check beta's power and cables\n"), "{}", message.text);
         let over = event("beta", EventKind::AlertOver { alert: AlertKind::HostDown { host: MemberId(2) } });
         assert!(Message::of("office", vec![over]).subject.starts_with("[office] beta: "));
     }

@@ -22,7 +22,7 @@ use serde::Serialize;
 
 use crate::http::{Answer, Place};
 use crate::message::id_of;
-use crate::{Means, Message};
+use crate::{Failure, Means, Message};
 
 /// Most events in one request. More events are sent in several requests, one after the other, because many servers refuse large ones.
 const EVENTS_MAX: usize = 100;
@@ -73,7 +73,7 @@ struct EventOut {
 /// # Errors
 /// Why it can't be used, and what to do.
 pub fn check(hook: &Webhook, secret: Option<&str>) -> Result<Option<&'static str>, String> {
-    let place = Place::of(&hook.url)?;
+    let place = Place::of(&hook.url)?.through(hook.proxy.as_deref())?;
     secret.map(key).transpose()?;
     Ok((!place.is_tls).then_some(PLAIN))
 }
@@ -92,16 +92,16 @@ fn key(secret: &str) -> Result<hmac::Key, String> {
 }
 
 /// Puts the number of the last event that has arrived into `up_to`.
-pub async fn send(hook: &Webhook, means: Means, message: &Message, up_to: &mut Option<u64>) -> Result<String, String> {
-    let (place, secret) = (Place::of(&hook.url)?, means.secret);
-    let key = key(&secret.ok_or("the secret is missing: give it again (notify-add)")?)?;
+pub async fn send(hook: &Webhook, means: Means, message: &Message, up_to: &mut Option<u64>) -> Result<String, Failure> {
+    let (place, secret) = (Place::of(&hook.url)?.through(hook.proxy.as_deref())?, means.secret);
+    let key = key(&secret.ok_or_else(|| "the secret is missing: give it again (notify-add)".to_owned())?)?;
     let post = async |id: &str, body: Vec<u8>| {
         let headers = signed(&key, id, Timestamp::now().as_second(), &body);
         let answer = tokio::time::timeout(ANSWER_TIMEOUT, place.post(hook.authority.as_deref(), headers, body)).await;
         accepted(&answer.unwrap_or_else(|_| Err(format!("no answer within {} s", ANSWER_TIMEOUT.as_secs())))?)
     };
-    if message.events.is_empty() {
-        return post(&message.id, body(message, &[])).await;
+    if message.events.is_empty() || message.is_summary {
+        return post(&message.id.replace('.', "-"), body(message, &[])).await;
     }
     let mut answer = String::new();
     for events in message.events.chunks(EVENTS_MAX) {
@@ -114,7 +114,7 @@ pub async fn send(hook: &Webhook, means: Means, message: &Message, up_to: &mut O
 }
 
 fn body(message: &Message, events: &[Arc<Event>]) -> Vec<u8> {
-    let newest = events.last();
+    let newest = events.last().or(message.events.last());
     let shown = |event: &Arc<Event>| EventOut {
         event: EventView::new(event, message.authors.get(&event.number).cloned()),
         action: match &event.kind {
@@ -123,7 +123,11 @@ fn body(message: &Message, events: &[Arc<Event>]) -> Vec<u8> {
         },
     };
     let body = Body {
-        kind: if events.is_empty() { "evenkeel.test" } else { "evenkeel.events" },
+        kind: match (newest, events) {
+            (None, _) => "evenkeel.test",
+            (Some(_), []) => "evenkeel.summary",
+            (Some(_), _) => "evenkeel.events",
+        },
         timestamp: newest.map_or_else(Timestamp::now, |event| timestamp(event.unix_ms)),
         data: Data {
             pool: &message.pool,
@@ -146,7 +150,7 @@ fn signed(key: &hmac::Key, id: &str, unix_s: i64, body: &[u8]) -> HeaderMap {
 }
 
 /// The server's answer. If the server has refused the message, an error with advice.
-fn accepted(answer: &Answer) -> Result<String, String> {
+fn accepted(answer: &Answer) -> Result<String, Failure> {
     let said = answer.said();
     if answer.status.is_success() {
         return Ok(said);
@@ -161,7 +165,7 @@ fn accepted(answer: &Answer) -> Result<String, String> {
         _ => "The log of that server should say why",
     };
     let advice = answer.advice_on_redirect().unwrap_or_else(|| by_status.to_owned());
-    Err(format!("the server answered {said}. {advice}"))
+    Err(Failure { why: format!("the server answered {said}. {advice}"), retry: answer.retry() })
 }
 
 #[cfg(test)]
@@ -185,7 +189,7 @@ mod tests {
 
     #[test]
     fn http_is_allowed_and_its_meaning_is_said() {
-        let check = |url: &str| check(&Webhook { url: url.to_owned(), authority: None }, None).unwrap();
+        let check = |url: &str| check(&Webhook { url: url.to_owned(), authority: None, proxy: None }, None).unwrap();
         assert_eq!(check("https://example.org"), None);
         assert!(check("http://example.org").unwrap().contains("can read the messages"));
     }

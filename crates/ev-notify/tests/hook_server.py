@@ -18,12 +18,18 @@ class Hook(http.server.BaseHTTPRequestHandler):
         number = next(numbers)
         if not is_genuine:
             return self.answer(401, "the signature is wrong")
-        kept = dict(id=message, path=self.path, failed=number < failures, body=json.loads(body))
+        kept = dict(id=message, path=self.path, via=self.headers["via"], failed=number < failures, body=json.loads(body))
         part = folder / f"{number}.part"
         part.write_text(json.dumps(kept))
         part.rename(part.with_suffix(".json"))
         if number < failures:
             return self.answer(500, "come back\nlater")
+        if self.path == "/small" and kept["body"]["data"]["events"]:
+            return self.answer(413, "too large")
+        if self.path == "/busy":
+            return self.answer(429, "", **{"retry-after": "120"})
+        if self.path == "/closed":
+            return self.answer(503, "", **{"retry-after": self.date_time_string(time.time() + 900)})
         if self.path == "/moved":
             return self.answer(307, "", location="https://other.example/secret-path")
         if self.path == "/endless":

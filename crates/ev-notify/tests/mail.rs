@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use ev_core::notify::Retry;
 use ev_core::pool::{Mail, MailSecurity, Way};
 use ev_notify::{Means, Message, deliver};
 use tempfile::TempDir;
@@ -75,6 +76,7 @@ fn message() -> Message {
         pool: "office".to_owned(),
         events: Vec::new(),
         authors: BTreeMap::new(),
+        is_summary: false,
     }
 }
 
@@ -114,13 +116,27 @@ async fn what_is_wrong_is_said() {
     for (mail, password, part) in [
         (server.mail(), "wrong", "535"),
         (wrong(|mail| mail.to = "nobody@example.org".to_owned()), "secret", "no such mailbox"),
-        (wrong(|mail| mail.authority = None), "secret", "certificate"),
+        (wrong(|mail| mail.to = "colour@example.org".to_owned()), "secret", "[31mred"),
+        (wrong(|mail| mail.authority = None), "secret", "ca-certificates"),
         (wrong(|mail| mail.port = 1), "secret", "refused"),
         (wrong(|mail| mail.to = "nowhere".to_owned()), "secret", "not a mail address"),
         (wrong(|mail| mail.server = "no.such.server.invalid".to_owned()), "secret", "no.such.server.invalid"),
     ] {
         let why = send(mail, password).await.expect_err(part);
         assert!(why.to_lowercase().contains(part), "{part} is not in {why}");
-        assert!(!why.contains("secret"), "{why}");
+        assert!(!why.contains("secret") && !why.contains(char::is_control), "{why:?}");
     }
+}
+
+#[tokio::test]
+async fn a_filter_refuses_the_message_and_takes_its_summary_but_a_wrong_password_is_no_such_refusal() {
+    let server = Server::start(MailSecurity::StartTls);
+    let way = Way::Mail(Mail { to: "filter@example.org".to_owned(), ..server.mail() });
+    let send = async |password: &str, message: Message| {
+        let means = Means { secret: Some(password.to_owned()), engine: Err("mail needs none".to_owned()) };
+        deliver(&way, means, &message, ev_pace::deadline(Duration::from_secs(30))).await
+    };
+    assert_eq!(send("wrong", message()).await.retry, Retry::Usual);
+    assert_eq!(send("secret", message()).await.retry, Retry::Refused);
+    send("secret", message().summary()).await.answer.unwrap();
 }

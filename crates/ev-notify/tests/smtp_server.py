@@ -12,6 +12,12 @@ class Keep:
     async def handle_DATA(self, server, session, envelope):
         if "nobody" in envelope.rcpt_tos[0]:
             return "550 no such mailbox here"
+        if "." not in session.host_name and not session.host_name.startswith("["):
+            return "504 5.5.2 need a fully qualified name"
+        if "colour" in envelope.rcpt_tos[0]:
+            return "554 \x1b[31mred"
+        if "filter" in envelope.rcpt_tos[0] and b"refused a message" not in envelope.content:
+            return "554 5.7.1 the filter does not like this"
         mute = folder / "mute"
         is_mute = mute.exists()
         part = folder / f"{next(numbers)}.part"

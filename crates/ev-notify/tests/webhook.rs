@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ev_core::ids::MemberId;
+use ev_core::notify::Retry;
 use ev_core::pool::{AlertKind, Author, Event, EventKind, WatchUrl, Way, Webhook};
 use ev_notify::{Delivered, Means, Message, deliver};
 use serde_json::Value;
@@ -52,7 +53,7 @@ impl Server {
 
     fn hook(&self, path: &str) -> Webhook {
         let authority = std::fs::read_to_string(self.folder.path().join("server.pem")).unwrap();
-        Webhook { url: format!("{}{path}", self.url), authority: Some(authority) }
+        Webhook { url: format!("{}{path}", self.url), authority: Some(authority), proxy: None }
     }
 }
 
@@ -99,7 +100,7 @@ async fn a_message_that_failed_arrives_with_the_same_id_when_it_is_sent_again() 
         assert!(why.contains("500 Internal Server Error: come back later"), "{why}");
         assert_eq!(failed.up_to, None);
         let sent = send(server.hook("/hook?a=b"), SECRET, &message).await;
-        assert_eq!(sent, Delivered { up_to: Some(2), answer: Ok("200 OK: kept".to_owned()) });
+        assert_eq!(sent, Delivered { up_to: Some(2), answer: Ok("200 OK: kept".to_owned()), retry: Retry::Usual });
         let (first, second) = (server.message(0), server.message(1));
         assert_eq!((&first["id"], &first["body"]), (&second["id"], &second["body"]));
         assert_eq!(second["path"], "/hook?a=b");
@@ -109,7 +110,7 @@ async fn a_message_that_failed_arrives_with_the_same_id_when_it_is_sent_again() 
         assert_eq!(alert["kind"], "alert-began");
         assert_eq!(alert["details"]["alert"]["kind"], "host-down");
         assert_eq!((&alert["by"], &alert["severity"]), (&"the pool".into(), &"critical".into()));
-        assert_eq!(alert["action"], "check its power and its network cables");
+        assert_eq!(alert["action"], "check beta's power and cables");
     }
 }
 
@@ -134,7 +135,7 @@ async fn the_reason_of_a_failure_and_what_to_do_are_said() {
     let server = Server::start("https", 0);
     let other_secret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
     let unknown = Webhook { authority: None, ..server.hook("") };
-    let away = Webhook { url: "https://127.0.0.1:1".to_owned(), authority: None };
+    let away = Webhook { url: "https://127.0.0.1:1".to_owned(), authority: None, proxy: None };
     for (hook, secret, part) in [
         (server.hook(""), other_secret, "know the same secret"),
         (server.hook(""), "secret", "To make one"),
@@ -154,13 +155,77 @@ async fn the_reason_of_a_failure_and_what_to_do_are_said() {
 async fn a_watch_url_is_called_and_a_service_that_does_not_know_it_is_named() {
     let server = Server::start("https", 0);
     let call = async |path: &str| {
-        let Webhook { url, authority } = server.hook(path);
+        let Webhook { url, authority, proxy } = server.hook(path);
         let means = Means { secret: None, engine: Err("a watch URL needs none".to_owned()) };
-        let way = Way::WatchUrl(WatchUrl { url, authority });
+        let way = Way::WatchUrl(WatchUrl { url, authority, proxy });
         deliver(&way, means, &Message::of("office", Vec::new()), ev_pace::deadline(Duration::from_secs(60))).await
     };
-    assert_eq!(call("/ping/office").await, Delivered { up_to: None, answer: Ok("200 OK: OK".to_owned()) });
+    assert_eq!(
+        call("/ping/office").await,
+        Delivered { up_to: None, answer: Ok("200 OK: OK".to_owned()), retry: Retry::Usual }
+    );
     assert_eq!(std::fs::read_to_string(server.wait_for("0.call")).unwrap(), "/ping/office");
     let why = call("/nothing").await.answer.unwrap_err();
     assert!(why.contains("404 Not Found") && why.contains("still know this URL"), "{why}");
+}
+
+#[tokio::test]
+async fn a_server_can_ask_for_a_pause_in_seconds_or_by_a_date() {
+    let server = Server::start("http", 0);
+    assert_eq!(send(server.hook("/busy"), SECRET, &events(1)).await.retry, Retry::NotBefore(Duration::from_secs(120)));
+    let retry = send(server.hook("/closed"), SECRET, &events(1)).await.retry;
+    assert!(matches!(retry, Retry::NotBefore(pause) if (800..=900).contains(&pause.as_secs())), "{retry:?}");
+}
+
+#[tokio::test]
+async fn a_summary_arrives_where_the_events_are_refused() {
+    let server = Server::start("http", 0);
+    assert_eq!(send(server.hook("/small"), SECRET, &events(5)).await.retry, Retry::Refused);
+    assert_eq!(send(server.hook("/small"), SECRET, &events(5).summary()).await.up_to, Some(5));
+    let (refused, summary) = (server.message(0), server.message(1));
+    assert_ne!(refused["id"], summary["id"]);
+    assert_eq!(
+        (&summary["body"]["type"], &summary["body"]["data"]["newest_event"]),
+        (&"evenkeel.summary".into(), &5.into())
+    );
+    assert!(summary["body"]["data"]["subject"].as_str().unwrap().contains("events: 5, of which critical: 1"));
+}
+
+/// Starts tinyproxy, which opens tunnels to this port only.
+fn proxy_to(port: &str) -> Server {
+    let (folder, free) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let (address, config) = (free.local_addr().unwrap(), folder.path().join("proxy.conf"));
+    drop(free);
+    std::fs::write(&config, format!("Listen 127.0.0.1\nPort {}\nTimeout 60\nConnectPort {port}\n", address.port()))
+        .unwrap();
+    let process =
+        Command::new("tinyproxy").arg("-dc").arg(config).stdout(Stdio::null()).spawn().expect("tinyproxy is installed");
+    let (proxy, start) = (Server { process, folder, url: format!("http://{address}") }, Instant::now());
+    while std::net::TcpStream::connect(address).is_err() {
+        assert!(start.elapsed() < ev_pace::deadline(Duration::from_secs(20)), "the proxy does not listen");
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    proxy
+}
+
+#[tokio::test]
+async fn a_webhook_is_reached_through_a_proxy_whose_refusal_is_named() {
+    let [plain, allowed, other] = ["http", "https", "https"].map(|kind| Server::start(kind, 0));
+    let proxy = proxy_to(allowed.url.rsplit(':').next().unwrap());
+    let through = async |server: &Server, proxy: &str| {
+        send(Webhook { proxy: Some(proxy.to_owned()), ..server.hook("/hook") }, SECRET, &events(1)).await.answer
+    };
+    through(&plain, &proxy.url).await.unwrap();
+    assert!(plain.message(0)["via"].as_str().is_some_and(|via| via.contains("tinyproxy")), "{}", plain.message(0));
+    through(&allowed, &proxy.url).await.unwrap();
+    assert_eq!(allowed.message(0)["path"], "/hook");
+    for (proxy, part) in [
+        (proxy.url.as_str(), "it answered 403 Forbidden"),
+        ("http://127.0.0.1:1", "the proxy 127.0.0.1:1"),
+        ("http://anna:secret@127.0.0.1:1", "a user or a password"),
+        ("http://127.0.0.1", "http://SERVER:PORT"),
+    ] {
+        let why = through(&other, proxy).await.expect_err(part);
+        assert!(why.contains(part) && !why.contains("secret"), "{part} is not in {why}");
+    }
 }

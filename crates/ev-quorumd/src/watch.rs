@@ -9,7 +9,7 @@ use ev_core::ids::{MemberId, PoolId};
 use ev_core::notify::{Schedule, Silence};
 use ev_core::pool::{AlertKind, Command, Event, EventKind, MemberKind};
 use ev_core::time::Instant;
-use ev_notify::{Message, PATIENCE};
+use ev_notify::{Delivered, Message, PATIENCE};
 use ev_pool::{PoolNode, VoterRole, unix_ms};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
@@ -54,7 +54,7 @@ struct Sent {
     pool: PoolId,
     receiver: String,
     of_end: bool,
-    result: Result<String, String>,
+    result: Delivered,
 }
 
 struct Watch {
@@ -153,7 +153,7 @@ impl Watch {
             let message = message(name, told);
             let (receiver, receiver_name) = (receiver.clone(), receiver_name.clone());
             self.under_way.spawn(async move {
-                let result = tell(&receiver, pool.0, me.0, &message, PATIENCE).await.answer;
+                let result = tell(&receiver, pool.0, me.0, &message, PATIENCE).await;
                 Sent { pool, receiver: receiver_name, of_end, result }
             });
         }
@@ -164,7 +164,7 @@ impl Watch {
         let (now, key) = (self.now(), (pool, receiver.clone()));
         self.busy.remove(&key);
         let schedule = self.schedules.entry(key).or_default();
-        match result {
+        match result.answer {
             Ok(_) => {
                 schedule.sent(now);
                 if let Some(told) = self.told.get_mut(&pool) {
@@ -174,7 +174,7 @@ impl Watch {
             }
             Err(why) => {
                 tracing::warn!(receiver, why, "a message did not arrive; it is sent again");
-                schedule.failed(now, why);
+                schedule.failed_with(now, why, result.retry);
             }
         }
     }

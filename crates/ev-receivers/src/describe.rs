@@ -72,13 +72,15 @@ fn mail(arguments: MailArgs) -> Result<Described, String> {
             .to_owned());
     }
     let (server, port) = server(&arguments.smtp, usual_port)?;
+    // Microsoft 365 and others take mail only from the mailbox that has signed in.
+    let mailbox = arguments.user.clone().filter(|user| user.contains('@'));
     Ok(Described {
         is_name_made: arguments.name.is_none(),
         name: arguments.name.unwrap_or_else(|| person.to_owned()),
         secret: arguments.password_file.as_deref().map(read_secret).transpose()?,
         least: severity(arguments.least),
         way: Way::Mail(Mail {
-            from: arguments.from.unwrap_or_else(|| format!("evenkeel@{domain}")),
+            from: arguments.from.or(mailbox).unwrap_or_else(|| format!("evenkeel@{domain}")),
             to: arguments.to,
             server,
             port,
@@ -117,6 +119,7 @@ fn webhook(arguments: WebhookArgs) -> Result<Described, String> {
         least: severity(arguments.least),
         way: Way::Webhook(Webhook {
             url: arguments.url,
+            proxy: arguments.proxy.map(with_scheme),
             authority: arguments.authority.as_deref().map(read_certificate).transpose()?,
         }),
     })
@@ -132,9 +135,15 @@ fn watch_url(arguments: WatchUrlArgs) -> Result<Described, String> {
         least: Severity::Warning,
         way: Way::WatchUrl(WatchUrl {
             url: arguments.url,
+            proxy: arguments.proxy.map(with_scheme),
             authority: arguments.authority.as_deref().map(read_certificate).transpose()?,
         }),
     })
+}
+
+/// People often write a proxy as `SERVER:PORT`.
+fn with_scheme(proxy: String) -> String {
+    if proxy.contains("://") { proxy } else { format!("http://{proxy}") }
 }
 
 /// Makes the name of a receiver from the server in its URL.
@@ -198,6 +207,7 @@ pub fn is_same_receiver(one: &Way, other: &Way) -> bool {
 /// A way in words.
 #[must_use]
 pub fn how(way: &Way) -> String {
+    let through = |proxy: Option<&str>| proxy.map_or_else(String::new, |proxy| format!(", through {proxy}"));
     match way {
         Way::Mail(mail) => format!("mail to {} by {}:{}", mail.to, mail.server, mail.port),
         Way::Snmp(snmp) => {
@@ -205,7 +215,34 @@ pub fn how(way: &Way) -> String {
             let kind = if snmp.is_confirmed { "inform" } else { "trap" };
             format!("SNMP {version} {kind} to {}:{}", snmp.host, snmp.port)
         }
-        Way::Webhook(hook) => format!("webhook {}", hook.url),
-        Way::WatchUrl(watch) => format!("call of {} every minute", watch.url),
+        Way::Webhook(hook) => format!("webhook {}{}", hook.url, through(hook.proxy.as_deref())),
+        Way::WatchUrl(watch) => format!("call of {} every minute{}", watch.url, through(watch.proxy.as_deref())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sender_is_the_mailbox_that_signs_in_unless_another_one_is_named() {
+        let sender = |user: &str, from: Option<&str>| {
+            let arguments = MailArgs {
+                to: "anna@example.org".to_owned(),
+                smtp: "mail.example.com".to_owned(),
+                name: None,
+                from: from.map(str::to_owned),
+                security: SecurityArg::StartTls,
+                authority: None,
+                user: Some(user.to_owned()),
+                password_file: None,
+                least: SeverityArg::Warning,
+            };
+            let Way::Mail(mail) = mail(arguments).unwrap().way else { unreachable!("it is mail") };
+            mail.from
+        };
+        assert_eq!(sender("pool@example.com", None), "pool@example.com");
+        assert_eq!(sender("pool@example.com", Some("it@example.com")), "it@example.com");
+        assert_eq!(sender("pool", None), "evenkeel@example.org");
     }
 }

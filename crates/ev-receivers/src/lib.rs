@@ -33,6 +33,9 @@ pub struct WatchUrlArgs {
     /// What to call this receiver; without it, the name of the server
     #[arg(long)]
     pub name: Option<String>,
+    /// Reach the URL through this HTTP proxy
+    #[arg(long, value_name = "SERVER:PORT")]
+    pub proxy: Option<String>,
     /// File with the CA certificate of the server. Needed only if this system does not trust that CA
     #[arg(long, value_name = "FILE")]
     pub authority: Option<PathBuf>,
@@ -80,6 +83,9 @@ pub struct WebhookArgs {
     /// What to call this receiver; without it, the name of the server
     #[arg(long)]
     pub name: Option<String>,
+    /// Reach the URL through this HTTP proxy
+    #[arg(long, value_name = "SERVER:PORT")]
+    pub proxy: Option<String>,
     /// File with the CA certificate of the server. Needed only if this system does not trust that CA
     #[arg(long, value_name = "FILE")]
     pub authority: Option<PathBuf>,
@@ -98,7 +104,7 @@ pub struct MailArgs {
     /// What to call this receiver; without it, the address up to the @
     #[arg(long)]
     pub name: Option<String>,
-    /// The sender that the mail names; without it, `evenkeel` at the receiver's domain
+    /// The sender that the mail names; without it, the user if that is a mail address, or `evenkeel` at the receiver's domain
     #[arg(long, value_name = "ADDRESS")]
     pub from: Option<String>,
     /// How the connection is protected

@@ -72,7 +72,7 @@ async fn entrust(host: &Host) -> Vec<String> {
         authority: None,
         user: Some("anna".to_owned()),
     };
-    let hook = Webhook { url: format!("http://127.0.0.1:9/{MARK}"), authority: None };
+    let hook = Webhook { url: format!("http://127.0.0.1:9/{MARK}"), authority: None, proxy: None };
     for (name, way, password) in
         [("anna", Way::Mail(mail), password()), ("chat", Way::Webhook(hook), Some(HOOK_SECRET.to_owned()))]
     {

@@ -68,7 +68,7 @@ fn receiver() -> (String, mpsc::Receiver<(Instant, String)>) {
 /// Seconds from the death of a host to the message about it.
 async fn alert_s(hosts: &mut [Host]) -> f64 {
     let (url, messages) = receiver();
-    let way = Way::Webhook(Webhook { url, authority: None });
+    let way = Way::Webhook(Webhook { url, authority: None, proxy: None });
     let how = ReceiverSet { way, password: Some("whsec_dHdlbnR5LWZvdXIgcmFuZG9tIGJ5dGVz".to_owned()), least: None };
     hosts[0].local().ask(SetReceiver { name: "hook".to_owned(), how }).await.unwrap();
     hosts.last_mut().unwrap().kill();

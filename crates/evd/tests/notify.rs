@@ -116,7 +116,7 @@ async fn an_alert_and_its_end_reach_a_webhook_whose_server_fails_at_first() {
     let folder = tempfile::tempdir().unwrap();
     let _server = Server::of_hooks(folder.path(), "1").await;
     let set = async |secret: &str| {
-        let way = Way::Webhook(Webhook { url: format!("http://{}/hook", place()), authority: None });
+        let way = Way::Webhook(Webhook { url: format!("http://{}/hook", place()), authority: None, proxy: None });
         let how = ReceiverSet { way, password: Some(secret.to_owned()), least: None };
         a.local().ask(SetReceiver { name: "chat".to_owned(), how }).await
     };
@@ -222,7 +222,7 @@ async fn a_watch_url_is_called_at_once_also_by_a_new_pool_master_and_gets_no_eve
     let folder = tempfile::tempdir().unwrap();
     let _server = Server::of_hooks(folder.path(), "0").await;
     let set = async |url: String| {
-        let way = Way::WatchUrl(WatchUrl { url, authority: None });
+        let way = Way::WatchUrl(WatchUrl { url, authority: None, proxy: None });
         let how = ReceiverSet { way, password: None, least: Some(Severity::Info) };
         host.local().ask(SetReceiver { name: "outside".to_owned(), how }).await
     };

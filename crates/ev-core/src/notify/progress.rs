@@ -141,7 +141,7 @@ mod tests {
     impl World {
         fn new() -> Self {
             let mut state = upgraded(pool());
-            let way = Way::Webhook(Webhook { url: "https://example.org".to_owned(), authority: None });
+            let way = Way::Webhook(Webhook { url: "https://example.org".to_owned(), authority: None, proxy: None });
             let to = Target { way, secret: None, least: Severity::Warning };
             state.must(Command::ReceiverSet { name: ANNA.to_owned(), to: Box::new(to) });
             Self {
@@ -253,7 +253,7 @@ mod tests {
     fn a_watch_url_gets_no_events_and_gets_no_old_ones_after_a_change_to_a_webhook() {
         let mut world = World::new();
         let webhook = world.state.receivers[ANNA].to.clone();
-        let way = Way::WatchUrl(WatchUrl { url: "https://example.org".to_owned(), authority: None });
+        let way = Way::WatchUrl(WatchUrl { url: "https://example.org".to_owned(), authority: None, proxy: None });
         let set = |to| Command::ReceiverSet { name: ANNA.to_owned(), to: Box::new(to) };
         world.state.must(set(Target { way, ..webhook.clone() }));
         world.event(Severity::Error);

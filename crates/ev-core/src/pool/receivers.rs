@@ -58,6 +58,9 @@ impl Target {
     pub fn needs(&self) -> FeatureLevel {
         match self.way {
             Way::Mail(_) | Way::Snmp(_) => FeatureLevel::RECEIVERS,
+            Way::Webhook(Webhook { proxy: Some(_), .. }) | Way::WatchUrl(WatchUrl { proxy: Some(_), .. }) => {
+                FeatureLevel::PROXIES
+            }
             Way::Webhook(_) => FeatureLevel::WEBHOOKS,
             Way::WatchUrl(_) => FeatureLevel::WATCH_URLS,
         }
@@ -107,6 +110,9 @@ pub struct Webhook {
     pub url: String,
     /// The CA certificate that the server's is signed with, in PEM; `None`: one that the system trusts.
     pub authority: Option<String>,
+    /// `http://SERVER:PORT` of the proxy through which the URL is reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// A URL of a service outside of the site. The pool master calls it every minute, whatever happens in the pool. The service notices when the calls
@@ -117,6 +123,9 @@ pub struct WatchUrl {
     pub url: String,
     /// The CA certificate that has signed the server's certificate, in PEM. `None`: the system trusts that CA.
     pub authority: Option<String>,
+    /// `http://SERVER:PORT` of the proxy through which the URL is reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
 }
 
 /// Who may ask hosts by SNMP. Their names are those of the users of SNMP 3.

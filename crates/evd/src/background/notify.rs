@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ev_core::features::FeatureLevel;
-use ev_core::notify::{Progress, Schedule, noted_message};
+use ev_core::notify::{Progress, Retry, Schedule, noted_message};
 use ev_core::pool::{Command, Event, PoolState, Target, Way};
 use ev_notify::{Delivered, Message, PATIENCE};
 use tokio::task::JoinSet;
@@ -86,6 +86,16 @@ async fn next_message(member: &Member, name: &str, begin: Command, news: Vec<Arc
     Some(Message::of(&member.pool_name, events).with_authors(|author| state.author_name(author)))
 }
 
+/// Sends a message. If its last attempt is refused, a summary takes its place.
+async fn attempt(app: &App, member: &Member, to: &Target, message: Message, is_last: bool) -> Delivered {
+    let whole = tell(app, member, to, &message, PATIENCE).await;
+    if !is_last || whole.retry != Retry::Refused || message.events.is_empty() {
+        return whole;
+    }
+    let summary = tell(app, member, to, &message.summary(), PATIENCE).await;
+    if summary.answer.is_ok() { summary } else { whole }
+}
+
 impl Work {
     fn look(&mut self) {
         if !self.member.is_master() {
@@ -112,14 +122,14 @@ impl Work {
             if is_due {
                 telling.is_busy = true;
                 let (app, member) = (Arc::clone(&self.app), Arc::clone(&self.member));
-                let (name, to) = (name.clone(), receiver.to.clone());
+                let (name, to, is_last) = (name.clone(), receiver.to.clone(), telling.schedule.is_last_attempt());
                 self.under_way.spawn(async move {
                     let message = match begin {
                         Some(begin) => next_message(&member, &name, begin, news).await,
                         None => Some(Message::of(&member.pool_name, news)),
                     };
                     let delivered = match message {
-                        Some(message) => Some(tell(&app, &member, &to, &message, PATIENCE).await),
+                        Some(message) => Some(attempt(&app, &member, &to, message, is_last).await),
                         None => None,
                     };
                     Over { name, to, delivered }
@@ -167,7 +177,7 @@ impl Work {
             Ok(_) => telling.schedule.sent(clock::now()),
             Err(why) => {
                 tracing::warn!(receiver = name, why, "a message did not arrive; it is sent again");
-                telling.schedule.failed(clock::now(), why);
+                telling.schedule.failed_with(clock::now(), why, delivered.retry);
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ev_core::notify::Retry;
 use ev_core::pool::{Sealed, Target};
 use ev_notify::{Delivered, Means, Message, deliver};
 
@@ -13,7 +14,7 @@ pub async fn tell(app: &App, member: &Member, to: &Target, message: &Message, pa
     let means = to.secret.as_ref().map(|secret| opened(app, secret)).transpose();
     match means {
         Ok(secret) => deliver(&to.way, Means { secret, engine: member.snmp_engine() }, message, patience).await,
-        Err(why) => Delivered { up_to: None, answer: Err(why) },
+        Err(why) => Delivered { up_to: None, answer: Err(why), retry: Retry::Usual },
     }
 }
 

@@ -23,7 +23,7 @@ fn proposed(state: &PoolState, tried: Option<Result<(), &str>>) -> Option<Comman
 #[test]
 fn a_receiver_that_fails_is_one_alert_that_says_what_is_tried_again_and_what_to_change() {
     let mut state = upgraded(pool());
-    let way = Way::Webhook(Webhook { url: "https://example.org".to_owned(), authority: None });
+    let way = Way::Webhook(Webhook { url: "https://example.org".to_owned(), authority: None, proxy: None });
     let to = Box::new(Target { way, secret: None, least: Severity::Warning });
     state.must(Command::ReceiverSet { name: "chat".to_owned(), to });
     assert_eq!(proposed(&state, Some(Ok(()))), None);

@@ -23,8 +23,8 @@ fn webhooks_and_watch_urls_wait_for_the_upgrades_that_bring_them() {
         Command::ReceiverSet { name: "anna".to_owned(), to: Box::new(to) }.needs()
     };
     let snmp = Snmp { host: "192.0.2.5".to_owned(), port: 162, user: None, is_confirmed: true };
-    let hook = Webhook { url: "https://example.org".to_owned(), authority: None };
-    let watch = WatchUrl { url: "https://example.org".to_owned(), authority: None };
+    let hook = Webhook { url: "https://example.org".to_owned(), authority: None, proxy: None };
+    let watch = WatchUrl { url: "https://example.org".to_owned(), authority: None, proxy: None };
     assert_eq!(level(Way::Snmp(snmp)), FeatureLevel::RECEIVERS);
     assert_eq!(level(Way::Webhook(hook)), FeatureLevel::WEBHOOKS);
     assert_eq!(level(Way::WatchUrl(watch)), FeatureLevel::WATCH_URLS);
