@@ -13,7 +13,7 @@ pub const CALLS_MAX: usize = 16;
 /// How long a call may wait for its answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// The guest has to write out what it has not written yet.
-const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(30);
+const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(130);
 /// Whole disks are copied, or large files removed.
 const COPYING_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 

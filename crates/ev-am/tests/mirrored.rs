@@ -272,10 +272,14 @@ async fn a_snapshot_is_the_same_on_both_hosts_and_the_disks_go_back_to_it() {
     let (name, purpose) = ("before".to_owned(), SnapshotPurpose::Person);
     pair.pool.snapshot(id, SnapshotChange::Begin { vm: VM, name, hosts: hosts.clone(), purpose });
     serial.ask("w", "b").await;
-    let taken = pair.one.call(AmCall::Snapshot { id, hosts: hosts.clone() }).await;
+    let taken = pair.one.call(AmCall::Snapshot { id, hosts: hosts.clone(), no_freeze: false }).await;
     let AmAnswer::Snapshot { unix_ms, not_quiesced } = taken.clone() else { panic!("{taken:?}") };
     assert!(not_quiesced.as_ref().is_some_and(|why| why.contains("at its next start")), "{not_quiesced:?}");
-    assert_eq!(pair.one.call(AmCall::Snapshot { id, hosts: hosts.clone() }).await, taken, "the answer was lost");
+    assert_eq!(
+        pair.one.call(AmCall::Snapshot { id, hosts: hosts.clone(), no_freeze: false }).await,
+        taken,
+        "the answer was lost"
+    );
     serial.ask("w", "c").await;
     pair.pool.snapshot(id, SnapshotChange::Taken { unix_ms, not_quiesced, off_at: None });
     until("both copies", || pair.pool.holders(id) == hosts).await;

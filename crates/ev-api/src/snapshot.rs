@@ -48,6 +48,9 @@ pub struct SnapshotTake {
     /// Also if the replicas on that host are out of date.
     #[serde(default)]
     pub force: bool,
+    /// Do not ask the guest's agent to bring the file systems to rest.
+    #[serde(default)]
+    pub no_freeze: bool,
 }
 
 /// A new VM, made of a snapshot.

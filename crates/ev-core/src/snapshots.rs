@@ -13,6 +13,8 @@ pub struct Wanted {
     pub host: Option<HostId>,
     /// Also from replicas that are out of date.
     pub force: bool,
+    /// The guest's file systems are left as they are.
+    pub no_freeze: bool,
 }
 
 /// How a snapshot is taken.
@@ -113,7 +115,7 @@ mod tests {
     use crate::vm::{Desired, Level};
 
     fn planned(state: &PoolState, host: Option<HostId>, force: bool, online: &[HostId]) -> Result<Plan, Obstacle> {
-        plan(state.vm(1), Wanted { host, force }, |host| online.contains(&host))
+        plan(state.vm(1), Wanted { host, force, no_freeze: false }, |host| online.contains(&host))
     }
 
     #[test]

@@ -139,7 +139,13 @@ pub enum AmCall {
     PutBack,
     /// Take a snapshot of all disks on these hosts. To the AM that has the guest; if the guest is off, to the AM of each host. The answer
     /// comes as soon as writes continue.
-    Snapshot { id: SnapshotId, hosts: BTreeSet<HostId> },
+    Snapshot {
+        id: SnapshotId,
+        hosts: BTreeSet<HostId>,
+        /// The guest's file systems are left as they are.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_freeze: bool,
+    },
     /// Delete this host's copy of a snapshot, complete or not. Done also if there is none.
     SnapshotDelete { id: SnapshotId },
     /// Give this host's replicas the content of a snapshot. The guest is off. Can be repeated.

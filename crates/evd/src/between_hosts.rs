@@ -180,6 +180,8 @@ pub struct NeededRoom {
 pub struct NewCopies {
     pub id: SnapshotId,
     pub hosts: BTreeSet<HostId>,
+    #[serde(default)]
+    pub no_freeze: bool,
 }
 
 /// When a snapshot was taken.

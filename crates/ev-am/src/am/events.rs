@@ -286,8 +286,8 @@ impl Am {
                 AmAnswer::Done
             }
             AmCall::Revert => self.revert().await,
-            AmCall::Snapshot { id, hosts } => {
-                self.take_snapshot(id, &hosts, answer);
+            AmCall::Snapshot { id, hosts, no_freeze } => {
+                self.take_snapshot(id, &hosts, !no_freeze, answer);
                 return Stay::Yes;
             }
             AmCall::SnapshotDelete { id } => {

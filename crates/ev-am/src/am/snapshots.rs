@@ -17,17 +17,22 @@ use crate::snapshots::{Taking, Work, take_here};
 type Caller = oneshot::Sender<AmAnswer>;
 
 impl Am {
-    pub(super) fn take_snapshot(&mut self, id: SnapshotId, hosts: &BTreeSet<HostId>, caller: Caller) {
+    pub(super) fn take_snapshot(&mut self, id: SnapshotId, hosts: &BTreeSet<HostId>, freezes: bool, caller: Caller) {
         if let Some(work) = self.snapshots.taking.as_ref().filter(|work| work.is_for(id)) {
             return work.answer(caller);
         }
-        match self.new_snapshot(id, hosts) {
+        match self.new_snapshot(id, hosts, freezes) {
             Ok(work) => self.snapshots.taking.insert(Work::begin(id, work)).answer(caller),
             Err(why) => refuse(caller, why),
         }
     }
 
-    fn new_snapshot(&self, id: SnapshotId, hosts: &BTreeSet<HostId>) -> Result<BoxFuture<'static, AmAnswer>, String> {
+    fn new_snapshot(
+        &self,
+        id: SnapshotId,
+        hosts: &BTreeSet<HostId>,
+        freezes: bool,
+    ) -> Result<BoxFuture<'static, AmAnswer>, String> {
         if self.snapshots.taking.as_ref().is_some_and(Work::is_under_way) {
             return Err("another snapshot of this VM is being taken: try again in a few seconds".to_owned());
         }
@@ -41,7 +46,7 @@ impl Am {
         let on = Required { local: hosts.contains(&host), partner };
         if let Some(guest) = self.part.guest() {
             let checkpoints = guest.level3.as_ref().map(Active::checkpoints);
-            let (file_systems, moments) = (self.file_systems.clone(), self.snapshots.moments());
+            let (file_systems, moments) = (freezes.then(|| self.file_systems.clone()), self.snapshots.moments());
             let later_disks = self.disks.of_next_start();
             let taking = Taking { snapshot: id, on, disks, later_disks, checkpoints, file_systems, moments };
             return Ok(taking.run().boxed());

@@ -41,7 +41,8 @@ pub struct Taking {
     /// Disks that the guest gets only at its next start.
     pub later_disks: Vec<Arc<Disk>>,
     pub checkpoints: Option<Checkpoints>,
-    pub file_systems: FileSystems,
+    /// `None`: they are left as they are.
+    pub file_systems: Option<FileSystems>,
     pub moments: Moments,
 }
 
@@ -61,14 +62,14 @@ impl Taking {
         };
         // Only to make the hold short.
         drop(join_all(self.disks.iter().map(flush)).await);
-        let at_rest = self.file_systems.rest().await;
+        let at_rest = match &self.file_systems {
+            Some(file_systems) => file_systems.rest().await.map_err(|error| error.to_string()),
+            None => Err("freezing was turned off for this snapshot".to_owned()),
+        };
         let taken = self.take().await;
         let not_quiesced = match at_rest {
-            Ok(at_rest) => {
-                let stayed = at_rest.end().await;
-                (!stayed).then(|| "the guest's file systems continued before the snapshot was taken".to_owned())
-            }
-            Err(error) => Some(error.to_string()),
+            Ok(at_rest) => at_rest.end().await.err(),
+            Err(why) => Some(why),
         };
         match taken {
             Ok(unix_ms) => AmAnswer::Snapshot { unix_ms, not_quiesced },

@@ -108,7 +108,7 @@ mod tests {
     #[test]
     fn a_snapshot_is_done_when_each_host_that_answers_has_completed_it() {
         let mut state = upgraded(protected());
-        let kind = JobKind::Snapshot { name: "before".to_owned(), host: None, force: false };
+        let kind = JobKind::Snapshot { name: "before".to_owned(), host: None, force: false, no_freeze: false };
         state.must(Command::Job { vm: vm_id(1), kind, begin: None });
         let now = |state: &PoolState, reports: &[(HostId, AmReport)]| {
             look(&state.jobs[&1], state, &reports.iter().cloned().collect(), 1_000)

@@ -87,7 +87,13 @@ pub enum JobKind {
     ConvertImage { image: ImageId, host: HostId },
     /// `host`: only there. With `force` also if its replicas are out of date.
     #[display("take the snapshot {name}")]
-    Snapshot { name: String, host: Option<HostId>, force: bool },
+    Snapshot {
+        name: String,
+        host: Option<HostId>,
+        force: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        no_freeze: bool,
+    },
     #[display("go back to the snapshot {name}")]
     RevertToSnapshot { snapshot: SnapshotId, name: String },
     /// `host` keeps a copy of the snapshot, and gets the new VM.
@@ -138,6 +144,7 @@ impl JobKind {
             | Self::PutBlocksBack { .. }
             | Self::Revert { .. } => FeatureLevel::JOBS,
             Self::ConvertImage { .. } => FeatureLevel::IMAGE_JOBS,
+            Self::Snapshot { no_freeze: true, .. } => FeatureLevel::UNFROZEN_SNAPSHOTS,
             Self::Snapshot { .. } | Self::RevertToSnapshot { .. } | Self::CloneSnapshot { .. } => {
                 FeatureLevel::SNAPSHOTS
             }

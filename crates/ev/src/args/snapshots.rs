@@ -32,6 +32,9 @@ second host, as in everRun."
         /// Take it even if the disks on that host are out of date
         #[arg(long)]
         force: bool,
+        /// Do not bring the guest's file systems to rest. The snapshot is then like the disks after a power cut
+        #[arg(long)]
+        no_freeze: bool,
         #[command(flatten)]
         wait: Wait,
     },

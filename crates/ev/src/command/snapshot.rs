@@ -13,13 +13,13 @@ use crate::output::{self, bytes, or_dash, table};
 
 pub async fn run(client: &Client, format: Format, command: SnapshotCommand) -> Result<(), Failure> {
     match command {
-        SnapshotCommand::Take { vm, name, host, host1, host2, force, wait } => {
+        SnapshotCommand::Take { vm, name, host, host1, host2, force, no_freeze, wait } => {
             let host = match (host, host1, host2) {
                 (None, true, _) => Some(host_of(client, &vm, 0).await?),
                 (None, false, true) => Some(host_of(client, &vm, 1).await?),
                 (host, ..) => host,
             };
-            let how = SnapshotTake { name, host, force };
+            let how = SnapshotTake { name, host, force, no_freeze };
             follow(client, format, &client.ask(TakeSnapshot { vm, how }).await?, wait).await
         }
         SnapshotCommand::List { vm, all } => list(client, format, vm, all).await,

@@ -57,8 +57,8 @@ pub async fn carry_out(
             compare::carry_out_put_back(call, vm, *host).await.map(Some)
         }
         (JobKind::Revert { host }, Some(vm)) => revert::carry_out(call, vm, *host, job).await.map(Some),
-        (JobKind::Snapshot { name, host, force }, Some(vm)) => {
-            let wanted = Wanted { host: *host, force: *force };
+        (JobKind::Snapshot { name, host, force, no_freeze }, Some(vm)) => {
+            let wanted = Wanted { host: *host, force: *force, no_freeze: *no_freeze };
             snapshots::carry_out_take(call, vm, name, wanted, job).await.map(|()| None)
         }
         (JobKind::RevertToSnapshot { snapshot, .. }, _) => {

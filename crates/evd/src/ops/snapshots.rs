@@ -80,14 +80,16 @@ pub async fn take(call: &Call, vm: &str, request: SnapshotTake) -> Result<Done, 
     }
     state.check_new_snapshot(vm.id, &name).map_err(|refusal| refusals::of_state(&refusal))?;
     let host = request.host.map(|host| resolve::host(&state, &host).map(|host| host.id)).transpose()?;
-    let wanted = Wanted { host, force: request.force };
+    let SnapshotTake { force, no_freeze, .. } = request;
+    let wanted = Wanted { host, force, no_freeze };
     let plan = take::planned(&call.member, &state, vm, wanted)?;
     for host in state.hosts().filter(|host| plan.asked.union(&plan.hosts).any(|asked| *asked == host.id)) {
-        check_manager(&call.member, vm, host, FeatureLevel::SNAPSHOTS)?;
+        let needs = if no_freeze { FeatureLevel::UNFROZEN_SNAPSHOTS } else { FeatureLevel::SNAPSHOTS };
+        check_manager(&call.member, vm, host, needs)?;
     }
     notes.extend(room::check(call, &state, vm, &plan, NewCopiesFor::Snapshot).await?);
     notes.extend(take::notes(&state, &plan));
-    let job = jobs::begin(call, vm.id, JobKind::Snapshot { name, host, force: request.force }, None).await?;
+    let job = jobs::begin(call, vm.id, JobKind::Snapshot { name, host, force, no_freeze }, None).await?;
     Ok(Done { notes, job })
 }
 

@@ -35,7 +35,8 @@ pub async fn take_for_comparison(call: &Call, vm: &Vm) -> Result<(), ApiError> {
     }
     room::check(call, &state, vm, &plan, NewCopiesFor::Snapshot).await?;
     let name = (copies::SNAPSHOT_NAME, SnapshotPurpose::Comparison);
-    take::take_now(call, vm.id, name, Wanted::default(), None).await.map(drop)
+    // Windows would take a freeze for a full backup.
+    take::take_now(call, vm.id, name, Wanted { no_freeze: true, ..Wanted::default() }, None).await.map(drop)
 }
 
 /// Compares all disks, and notes each outcome in the pool state.

@@ -26,7 +26,7 @@ use crate::ops::ask_am::{ask_am, wrong_answer};
 use crate::ops::{Call, images};
 use crate::vms::{files, process};
 
-const TAKE_TIMEOUT: Duration = Duration::from_secs(15);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(120);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// How long this host may take to learn what the pool master has just committed.
 const NEWS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,9 +43,13 @@ pub async fn room(app: &App, vm: Uuid, copies: NewCopiesFor) -> Result<SnapshotR
     tokio::task::spawn_blocking(look).await.map_err(|error| internal("looking at the storage", &error))?
 }
 
-pub async fn take(app: &App, vm: Uuid, NewCopies { id, hosts }: NewCopies) -> Result<SnapshotInstant, ApiError> {
+pub async fn take(
+    app: &App,
+    vm: Uuid,
+    NewCopies { id, hosts, no_freeze }: NewCopies,
+) -> Result<SnapshotInstant, ApiError> {
     let last_write_unix_ms = last_write(&replicas(&app.vm_state(VmId(vm))));
-    let answer = ask_am(app, VmId(vm), &AmCall::Snapshot { id, hosts }, TAKE_TIMEOUT).await?;
+    let answer = ask_am(app, VmId(vm), &AmCall::Snapshot { id, hosts, no_freeze }, TAKE_TIMEOUT).await?;
     let AmAnswer::Snapshot { unix_ms, not_quiesced } = answer else { return Err(wrong_answer()) };
     Ok(SnapshotInstant { unix_ms, not_quiesced, last_write_unix_ms })
 }

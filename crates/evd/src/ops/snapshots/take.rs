@@ -17,8 +17,8 @@ use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::remote;
 
-/// The guest's file systems come to rest and the disks are held, each within 5 s. Then the answer comes.
-const TAKE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The guest's file systems come to rest, which can take over a minute, and the disks are held. Then the answer comes.
+const TAKE_TIMEOUT: Duration = Duration::from_secs(125);
 /// If the VM starts while its hosts are asked, their copies can differ. Then the snapshot is taken again, so often.
 pub const ATTEMPTS_MAX: u32 = 3;
 /// A job repeats a failed snapshot for this time. After a pool master has died, the next one may find that the VM does
@@ -167,10 +167,13 @@ async fn take_once(
     if wanted.host.is_some() && state.features >= FeatureLevel::FETCHED_SNAPSHOTS {
         call.propose(Command::Snapshot { id, change: SnapshotChange::KeepSingle }).await?;
     }
-    let committed = match ask(call, &state, vm, id, &plan).await {
-        Ok(change) => jobs::step(call, job, Some(Command::Snapshot { id, change })).await,
-        Err(error) => Err(error),
-    };
+    let committed =
+        match ask(call, &state, vm, &plan, NewCopies { id, hosts: plan.hosts.clone(), no_freeze: wanted.no_freeze })
+            .await
+        {
+            Ok(change) => jobs::step(call, job, Some(Command::Snapshot { id, change })).await,
+            Err(error) => Err(error),
+        };
     let is_taken = || call.state().snapshots.get(&id).is_some_and(|known| known.standing == SnapshotStanding::Taken);
     match committed {
         Err(error) if !is_taken() => {
@@ -183,10 +186,16 @@ async fn take_once(
 }
 
 /// Asks the hosts, and says when the instant was. It is enough if one of them has begun its copy: the others report that they have none.
-async fn ask(call: &Call, state: &PoolState, vm: &Vm, id: SnapshotId, plan: &Plan) -> Result<SnapshotChange, ApiError> {
+async fn ask(
+    call: &Call,
+    state: &PoolState,
+    vm: &Vm,
+    plan: &Plan,
+    copies: NewCopies,
+) -> Result<SnapshotChange, ApiError> {
+    let copies = &copies;
     let asked = state.hosts().filter(|host| plan.asked.contains(&host.id)).map(|host| async move {
-        let copies = NewCopies { id, hosts: plan.hosts.clone() };
-        let question = TakeSnapshotHere { vm: vm.id.to_string(), copies };
+        let question = TakeSnapshotHere { vm: vm.id.to_string(), copies: copies.clone() };
         let answer = tokio::time::timeout(TAKE_TIMEOUT, remote::ask(&call.member, host, question)).await;
         answer.map_err(|error| internal("waiting for the host", &error))?
     });
