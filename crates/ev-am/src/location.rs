@@ -138,7 +138,7 @@ impl Location {
         };
         let (found, is_blank) = ends().map_err(|error| format!("cannot read {path}: {error}"))?;
         match &given.overwrites {
-            _ if is_blank => Ok(Initial::Target),
+            _ if is_blank => Ok(Initial::SeemsBlank),
             Some(agreed) if *agreed == found => Ok(Initial::Overwritten),
             Some(_) | None => Err(format!(
                 "{path} has data that nobody has agreed to overwrite, so nothing was copied to it. If the data is not needed: ev vm-protect {} \
@@ -252,7 +252,7 @@ mod tests {
             location.target(&config)
         };
         std::fs::write(file.path(), [0; 1024]).unwrap();
-        assert_eq!(given(None), Ok(Initial::Target), "it is blank");
+        assert_eq!(given(None), Ok(Initial::SeemsBlank));
         std::fs::write(file.path(), [7; 1024]).unwrap();
         let refused = given(None).unwrap_err();
         assert!(refused.contains("--overwrite") && refused.contains(&path), "{refused}");

@@ -36,6 +36,7 @@ pub fn create(spec: &DiskSpec, initial: Initial) -> Result<(), CreateError> {
         Initial::Source => (new(Health::Good), None),
         Initial::Target => (new(Health::Empty), kept_before(spec)?),
         Initial::Overwritten => (new(Health::Empty), Some(keep(spec)?)),
+        Initial::SeemsBlank => (new(Health::Empty), keep_unless_replica(spec)?),
         Initial::EmptyOnBoth => {
             let first = History { current: Generation::NONE.next(), bitmap_base: Generation::NONE };
             (ReplicaInfo { health: Health::Good, history: first.shared() }, None)
@@ -105,6 +106,10 @@ fn kept_before(spec: &DiskSpec) -> Result<Option<KeptState>, UndoError> {
     if spec.owner == ReplicaOwner::Evenkeel || !spec.undo_paths().file.exists() {
         return Ok(None);
     }
+    keep_unless_replica(spec)
+}
+
+fn keep_unless_replica(spec: &DiskSpec) -> Result<Option<KeptState>, UndoError> {
     match keep(spec) {
         // The undo file has an older state of the disk, not a person's old data.
         Err(UndoError::Other { .. }) => Ok(None),

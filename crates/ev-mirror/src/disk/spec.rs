@@ -97,6 +97,8 @@ pub enum Initial {
     EmptyOnBoth,
     /// The same, and the copy overwrites data that a person may want to have back. It is kept until the copy has ended.
     Overwritten,
+    /// A person's file or device whose ends are zeroes. What lies between them is kept until the copy has ended.
+    SeemsBlank,
 }
 
 /// What this host does for the disk, by the VM's record.

@@ -60,10 +60,19 @@ fn a_replica_on_a_block_device_is_kept_in_step_and_no_other_program_can_use_the_
 
 #[test]
 fn data_that_a_copy_overwrites_can_be_restored_until_the_copy_has_ended() {
+    is_restored(Initial::Overwritten);
+}
+
+#[test]
+fn so_can_data_in_a_file_that_seemed_blank() {
+    is_restored(Initial::SeemsBlank);
+}
+
+fn is_restored(initial: Initial) {
     let file = tempfile::NamedTempFile::new().unwrap();
     let old = pattern(7, usize::try_from(BYTES).unwrap());
     std::fs::write(file.path(), &old).unwrap();
-    let mut pair = pair_with(file.path().to_owned(), Initial::Overwritten);
+    let mut pair = pair_with(file.path().to_owned(), initial);
     std::fs::write(&pair.a.spec.replica, pattern(9, old.len())).unwrap();
     pair.a.spec.copy_rate_limit = Some(4 * MIB);
     pair.a.open();

@@ -6,7 +6,7 @@ use std::path::Path;
 use ev_mirror::{Disk, Initial};
 
 use super::client::Client;
-use super::pair::{A, Pair};
+use super::pair::{A, B, Pair};
 use super::{MIB, SIZE_BYTES, pattern};
 
 const WRITTEN_BYTES: u32 = 1 << 20;
@@ -30,6 +30,21 @@ fn a_trim_frees_the_space_on_both_hosts() {
     client.trim(MIB, WRITTEN_BYTES);
     assert!(used_bytes(&pair).into_iter().zip(before).all(|(now, before)| now + MIB / 2 < before));
     assert!(pair.a.bytes() == pair.b.bytes());
+}
+
+#[test]
+fn a_trim_while_a_host_is_away_leaves_both_with_the_same_space() {
+    let mut pair = Pair::in_step_with_short_timeout(SIZE_BYTES);
+    let mut client = written(&pair);
+    pair.cut();
+    client.start_write(10 * MIB, &pattern(2, 4096));
+    pair.until_good(&[A]);
+    assert_eq!(client.reply().unwrap(), 0);
+    client.trim(MIB, WRITTEN_BYTES);
+    pair.connect();
+    pair.until_good(&[A, B]);
+    let [one, other] = used_bytes(&pair);
+    assert!(one.abs_diff(other) < MIB / 2, "{one} and {other}");
 }
 
 /// A `ramfs` has no holes, like a drive without a command for writing zeroes.
