@@ -10,6 +10,7 @@ use crate::forecast::Now;
 use crate::ids::{HostId, StorageId, VmId};
 use crate::move_cost::MoveCost;
 use crate::pool::{Member, Stage};
+use crate::reserve::{self, Newcomer};
 use crate::vm::{Level, Vm};
 
 /// The state of a host that decides which VMs can move there. `None`: the host has not reported this value.
@@ -74,6 +75,11 @@ pub enum MoveObstacle {
          on that host. evd then starts the installed version, and the guest keeps running"
     )]
     OldManager { host: String, vm: VmId },
+    #[error(
+        "{host} needs its memory to take over the protected VMs of {partner}. Shut down another unprotected VM there, or allow it \
+         with ev pool-set --memory-reserve off"
+    )]
+    Reserved { host: String, partner: String },
     #[error(transparent)]
     Unsuitable(#[from] Obstacle),
 }
@@ -133,6 +139,9 @@ pub fn transfer(situation: Situation<'_>, vm: &Vm, to: HostId, room: Room) -> Re
     if let Some(obstacle) = of_room.into_iter().find(|obstacle| !is_accepted(obstacle)) {
         return Err(obstacle.into());
     }
+    if let Some(partner) = situation.reserved_for(vm, to).filter(|_| !is_protected) {
+        return Err(MoveObstacle::Reserved { host: host(), partner: state.member_name(partner) });
+    }
     let of_sending = of_sending.into_iter().next().map(MoveObstacle::from);
     let why = of_sending.or_else(|| situation.old_manager(vm, target)).or_else(|| situation.slow_link(vm, target));
     let mbit_per_s = situation.link_to(to).map(|speed| speed.mbit_per_s);
@@ -154,6 +163,14 @@ impl<'a> Situation<'a> {
             home_available_mib: home.and_then(|home| home.available_mib),
             partner_available_mib: there.and_then(|there| there.available_mib),
         }
+    }
+
+    /// The host whose protected VMs would not fit on `host` any more if this VM ran there.
+    fn reserved_for(&self, vm: &Vm, host: HostId) -> Option<HostId> {
+        let state = self.now.state;
+        let memory_mib = self.hosts.get(&host)?.memory_mib.filter(|_| state.settings.memory_reserve)?;
+        let newcomer = Newcomer { vm: vm.id, memory_mib: vm.config.memory_mib };
+        reserve::lack(state, host, memory_mib, newcomer).map(|lack| lack.partner)
     }
 
     /// The result of the link's test, if there was one.
