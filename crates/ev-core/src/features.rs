@@ -120,6 +120,8 @@ impl FeatureLevel {
     pub const CHANGED_REVERTS: Self = Self(9);
     /// A host fetches the snapshots that it lacks.
     pub const FETCHED_SNAPSHOTS: Self = Self(9);
+    /// People are told when the web authority is renewed.
+    pub const RENEWAL_EVENTS: Self = Self(9);
     /// Webhooks and watch URLs can be reached through a proxy.
     pub const PROXIES: Self = Self(9);
     /// A snapshot can be taken without freezing the guest's file systems.

@@ -6,8 +6,12 @@
 
 pub mod copies;
 
+use std::collections::BTreeMap;
+
 use crate::ids::{HostId, VmId};
 use crate::pool::{CLOCKS_DIFFER_MS_MAX, PoolState};
+use crate::report::AmReport;
+use crate::troubles::About;
 use crate::vm::{DiskConfig, Level, Vm};
 
 /// Bytes a second that a comparison in the background looks at: a tenth of a plain SSD, a terabyte in nine hours.
@@ -17,6 +21,19 @@ const SPREAD_PART: u64 = 8;
 /// When a replica has come back, its disk is compared after this time. The copy that brought it back looked only at the regions that the logs
 /// named. A drive that lost writes although it had confirmed a flush can have lost a part of its log as well.
 const AFTER_RETURN_MS: u64 = 600_000;
+
+/// The host whose blocks a repair takes if a person names none: the drive of the other one has unreadable blocks, and its own has no
+/// fault.
+#[must_use]
+pub fn right_side(vm: &Vm, reports: &BTreeMap<HostId, AmReport>) -> Option<HostId> {
+    let has = |host: &HostId, about: About| {
+        reports.get(host).map(|report| report.troubles.iter().any(|trouble| About::of(trouble) == about))
+    };
+    let wrong = vm.hosts.iter().find(|host| has(host, About::OwnBlocks) == Some(true))?;
+    let is_sound =
+        |host: &&HostId| [About::OwnBlocks, About::OwnStorage].iter().all(|about| has(host, *about) == Some(false));
+    vm.hosts.iter().filter(|host| *host != wrong).find(is_sound).copied()
+}
 
 /// The VM that `host` should compare next: it is active for it, all replicas count, and it was not compared for longest. Only VMs that `may`
 /// names.

@@ -1,5 +1,6 @@
 //! What members and Availability Managers find wrong when they try their disks, networks and guests.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use derive_more::Display;
@@ -49,6 +50,8 @@ pub struct BadPath {
 pub struct HostTroubles {
     #[serde(deserialize_with = "or_default")]
     pub paths: Vec<BadPath>,
+    /// Other hosts in whose name two machines send heartbeats.
+    pub doubled: BTreeSet<HostId>,
     /// The host can't fetch the snapshots that it lacks.
     pub snapshot_copies: Option<String>,
     /// The host's firewall drops frames that cross a bridge.

@@ -49,3 +49,16 @@ groups:
         annotations:
           summary: "No host of any Evenkeel pool gives metrics"
           description: "Check the hosts' power and network, and whether the token of Prometheus has ended (ev token-list)."
+
+      # The rule above is quiet while any other pool answers. This one forgets a pool after a day.
+      - alert: EvenkeelPoolSilent
+        expr: >
+          group by (pool) (last_over_time(evenkeel_build_info[1d]))
+          unless group by (pool) (evenkeel_build_info)
+          and on () evenkeel_build_info
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No host of the pool {{ $labels.pool }} gives metrics"
+          description: "Check the hosts' power and network, and whether the token of Prometheus has ended (ev token-list)."

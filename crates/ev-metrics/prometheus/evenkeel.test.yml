@@ -64,3 +64,19 @@ tests:
             exp_annotations:
               summary: "No host of any Evenkeel pool gives metrics"
               description: "Check the hosts' power and network, and whether the token of Prometheus has ended (ev token-list)."
+
+  - name: silence of one pool is an alert while another pool answers
+    interval: 15s
+    input_series:
+      - series: evenkeel_build_info{pool="office", host="alpha", instance="alpha"}
+        values: 1x4 stale
+      - series: evenkeel_build_info{pool="plant", host="gamma", instance="gamma"}
+        values: 1x40
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: EvenkeelPoolSilent
+        exp_alerts:
+          - exp_labels: {severity: critical, pool: office}
+            exp_annotations:
+              summary: "No host of the pool office gives metrics"
+              description: "Check the hosts' power and network, and whether the token of Prometheus has ended (ev token-list)."

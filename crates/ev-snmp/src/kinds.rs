@@ -101,6 +101,7 @@ kinds! { EVENTS, of_event(EventKind):
     78 WatchUrlRemoved "The pool master no longer calls a watch URL."
     79 VmLabelled "A VM has other labels, so other people can have rights on it."
     80 SnapshotRevertEnded "The disks of a VM do not go back to a snapshot, because a person has ended that."
+    81 WebAuthorityRenewed "The authority for the certificates that browsers get must be imported again."
     other AlertBegan other AlertOver
 }
 
@@ -152,6 +153,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     157 UplinkManaged "A network manager configures an uplink of a host."
     158 GuestsEmulated "VMs run on a host without KVM."
     159 SnapshotsLacking "A host lacks copies of snapshots."
+    160 HostRunsTwice "Two machines send heartbeats as one host."
 }
 
 /// The number of the notification that tells of an event.

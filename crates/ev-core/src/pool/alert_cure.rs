@@ -45,6 +45,9 @@ impl AlertKind {
                     "let TCP port {port} through the firewalls of both hosts. Each VM has its own port, from 7500 on"
                 )
             }
+            Self::HostRunsTwice { .. } => {
+                "switch the old machine off, and erase its disks before it joins a network again".into()
+            }
             Self::FirewallDropsFrames { repair, .. } | Self::UplinkManaged { repair, .. } => {
                 format!("run on {object}: {repair}")
             }
@@ -185,7 +188,7 @@ fn trouble_action(about: About, host: &str, vm: &str) -> String {
         About::Emulation => format!("run ev check on {host}. It says how to turn KVM on"),
         About::OwnStorage | About::OwnBlocks => format!("check the drives of {host} (kernel log, smartctl)"),
         About::OtherStorage => format!("check the drives of the other host of {vm} (kernel log, smartctl)"),
-        About::OwnReplica => format!("if this lasts, check the storage of {host}. ev vm-sync {vm} shows the progress"),
+        About::OwnReplica => format!("if this lasts, check the storage of {host}. ev disk-show {vm} says more"),
         About::Link => {
             "check the links between the hosts (ev host-list), and that both have the same release".to_owned()
         }

@@ -45,6 +45,10 @@ pub enum AlertKind {
     LinkPortsBlocked { host: HostId, from: String, port: u16 },
     #[display("the host's firewall drops the frames of its VMs: {why}")]
     FirewallDropsFrames { host: HostId, why: String, repair: String },
+    #[display(
+        "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine still runs"
+    )]
+    HostRunsTwice { host: HostId },
     #[display("{manager} configures the uplink {uplink}. Each time, the VMs lose their network for a moment")]
     UplinkManaged { host: HostId, uplink: String, manager: String, repair: String },
     #[display("VMs on this host are emulated and slow, because KVM is missing")]
@@ -232,6 +236,7 @@ impl AlertKind {
             | Self::DaemonSilent { .. }
             | Self::SystemDiskFails { .. }
             | Self::FirewallDropsFrames { .. }
+            | Self::HostRunsTwice { .. }
             | Self::PoolForked { .. }
             | Self::VmForked { .. }
             | Self::NoPoolMaster { .. }
@@ -281,6 +286,7 @@ impl AlertKind {
             Self::QuorumServerInPool { server, .. } => format!("quorum-in-pool/{server}"),
             Self::NetworkFaulty { path, .. } => format!("path-faulty/{path}"),
             Self::LinkPortsBlocked { host, .. } => format!("link-ports/{host}"),
+            Self::HostRunsTwice { host } => format!("runs-twice/{host}"),
             Self::FirewallDropsFrames { host, .. } => format!("firewall/{host}"),
             Self::UplinkManaged { host, .. } => format!("uplink-managed/{host}"),
             Self::GuestsEmulated { host } => format!("guests-emulated/{host}"),

@@ -59,6 +59,7 @@ impl AlertKind {
             Self::VmTrouble { host, trouble, .. } => return trouble_title(About::of(trouble), host, object),
             Self::HostDown { .. } | Self::HostAwaited { .. } => "is down",
             Self::HostOutOfService { .. } => "is out of service",
+            Self::HostRunsTwice { .. } => "runs on two machines",
             Self::VoteMissing { .. } => "does not vote",
             Self::QuorumServerSilent { .. } => "does not answer",
             Self::QuorumServerSlow { .. } => "answers slowly",

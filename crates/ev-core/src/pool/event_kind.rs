@@ -63,6 +63,11 @@ pub enum EventKind {
          and delete the old one from them"
     )]
     WebAuthorityMade,
+    #[display(
+        "the pool has renewed its web authority. Import its certificate into browsers and programs again (ev certificate-authority), \
+         before the old one ends"
+    )]
+    WebAuthorityRenewed,
     #[display("browsers get a new certificate of your own, for {}", names.join(", "))]
     CertificateSet { names: Vec<String> },
     #[display("your own certificate for browsers was removed. They get one of the pool's web authority")]
@@ -208,6 +213,7 @@ impl EventKind {
             Self::ContinuedAlone { .. }
             | Self::ContinuedWithout { .. }
             | Self::MemberKeyChanged
+            | Self::WebAuthorityRenewed
             | Self::HostReturns { why: Some(_) }
             | Self::MemberFinding { .. }
             | Self::StorageSetBack { .. }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::WebAuthority;
 use super::alerts::Severity;
 use super::author::Author;
 use super::command::Command;
@@ -19,6 +20,9 @@ use crate::features::FeatureLevel;
 use crate::ids::VmId;
 use crate::tolerant::or_default;
 use crate::vm::{MoveWay, Moving, Vm};
+
+/// People are asked to import a web authority that lasts this much longer than the one before: a year.
+const IMPORTED_AGAIN_MS: u64 = 365 * 24 * 3_600_000;
 
 /// Events kept; the oldest is dropped for one more.
 pub const EVENTS_MAX: usize = 10_000;
@@ -127,10 +131,7 @@ impl PoolState {
                 note(pool, EventKind::ApiNamesSet { names: names.iter().cloned().collect() })
             }
             Command::WebAuthoritySet { authority } => {
-                // Another certificate for the same key concerns nobody.
-                let known = self.web.authority.as_ref();
-                let is_new = known.is_none_or(|known| known.key != authority.key);
-                is_new.then(|| note(pool, EventKind::WebAuthorityMade)).flatten()
+                self.kind_of_authority(authority).and_then(|kind| note(pool, kind))
             }
             Command::CertificateSet { certificate: Some(own) } => {
                 note(pool, EventKind::CertificateSet { names: own.names.iter().cloned().collect() })
@@ -251,6 +252,15 @@ impl PoolState {
             | Command::SettingsSet { .. }
             | Command::LicenceSet { .. } => None,
         }
+    }
+
+    /// Another certificate for the same key concerns people only if the one that they have imported ends much earlier.
+    fn kind_of_authority(&self, new: &WebAuthority) -> Option<EventKind> {
+        let Some(known) = self.web.authority.as_ref().filter(|known| known.key == new.key) else {
+            return Some(EventKind::WebAuthorityMade);
+        };
+        let lasts_longer = new.ends_unix_ms.saturating_sub(known.ends_unix_ms) > IMPORTED_AGAIN_MS;
+        (lasts_longer && self.features >= FeatureLevel::RENEWAL_EVENTS).then_some(EventKind::WebAuthorityRenewed)
     }
 
     fn kind_of_change(&self, vm: &Vm, change: &AuthorityChange) -> EventKind {

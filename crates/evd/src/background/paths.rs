@@ -45,6 +45,7 @@ pub async fn watch(member: Arc<Member>) {
             Some(BadPath { to: *to, path: *path, fault: watched.fault.or(loss)? })
         });
         member.found().paths = faults.collect();
+        member.found().doubled = member.ear.doubled(clock::now());
     }
 }
 

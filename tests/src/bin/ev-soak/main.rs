@@ -15,6 +15,7 @@ mod site;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use ev_lab::RepairKind;
 use ev_tests::TestLab;
 use fastrand::Rng;
 
@@ -54,7 +55,7 @@ fn main() {
 fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
     let (has_operation, has_fault) =
         rng.choice([(true, false), (true, true), (true, true), (false, true)]).expect("four");
-    let mut happened = Vec::new();
+    let (mut happened, mut blank) = (Vec::new(), None);
     site.begin_round();
     let operation = has_operation.then(|| Operation::begin(site, rng, number));
     if has_fault {
@@ -69,9 +70,15 @@ fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
             happened.push("forecasts that came true".to_owned());
         }
         fault.end(site.lab).expect("the lab can do it");
+        if let Fault::DeadDrive(host, _, RepairKind::Blank) = fault {
+            blank = Some(host);
+        }
         happened.push(format!("fault: {}", fault.name()));
     }
     happened.extend(operation.map(|operation| operation.end(site)));
+    if let Some(host) = blank {
+        site.allow_overwriting(host);
+    }
     checks::after_round(site);
     happened
 }

@@ -74,6 +74,23 @@ impl<'a> Site<'a> {
         format!("{host}:{}", self.lab.further(host, "own.raw").display())
     }
 
+    /// A host with a blank drive no longer knows that the person's file is a replica. Only a person can allow a copy into it, so this
+    /// waits for the alert that asks for that.
+    pub fn allow_overwriting(&self, host: &str) {
+        let vm = self.vm(OWN);
+        if !vm.hosts.iter().any(|own| own == host) {
+            return;
+        }
+        eventually("an alert that asks for --overwrite", LIMIT, || {
+            let alerts = self.pool.ev("h1", &["alert-list", "--all"]).map_err(|failure| failure.to_string())?;
+            if alerts.contains("--overwrite") { Ok(()) } else { Err(alerts) }
+        });
+        self.insist(
+            &["vm-protect", OWN, "--level", &vm.level.to_string(), "--overwrite", &self.own_file(host)],
+            || true,
+        );
+    }
+
     pub fn begin_round(&mut self) {
         for guest in &mut self.guests {
             guest.start_writing(self.lab);

@@ -12,10 +12,10 @@ use crate::pool::{
     Alert, AlertKind, Causes, Command, JobKind, Left, Member, MemoryLack, PoolState, Purpose, Stage, token_id,
 };
 use crate::processor;
-use crate::report::{EndCause, GuestState, Level3State};
+use crate::report::{AmReport, EndCause, GuestState, Level3State, ReplicaState};
 use crate::time::Instant;
 use crate::troubles::About;
-use crate::vm::{Desired, Level, Vm};
+use crate::vm::{Desired, DiskConfig, Level, Vm};
 
 /// Failures in a row from which on a guest's restarts are an alert.
 const FAILURES_WORTH_AN_ALERT: u32 = 3;
@@ -367,13 +367,27 @@ impl Master {
         let mut troubles = Vec::new();
         for host in &vm.hosts {
             let Some((_, report)) = self.reports.get(&(vm.id, *host)) else { continue };
-            for trouble in &report.troubles {
+            for trouble in report.troubles.iter().cloned().chain(unused_replicas(vm, report)) {
                 let (number, host) = (troubles.len(), state.member_name(*host));
-                troubles.push(AlertKind::VmTrouble { vm: vm.id, number, host, trouble: trouble.clone() });
+                troubles.push(AlertKind::VmTrouble { vm: vm.id, number, host, trouble });
             }
         }
         troubles
     }
+}
+
+/// Why the active host can't open its replicas. The VM still has a standby then, so no other alert says that it lacks redundancy.
+fn unused_replicas(vm: &Vm, report: &AmReport) -> Vec<String> {
+    let is_told =
+        report.troubles.iter().any(|trouble| matches!(About::of(trouble), About::OwnStorage | About::OwnReplica));
+    if is_told || vm.authority.standby.is_none() || vm.authority.holds_all_good(report.host) {
+        return Vec::new();
+    }
+    let why = |(place, disk): (usize, &DiskConfig)| {
+        let failed = report.disks.iter().find(|told| told.disk == disk.id && told.local == ReplicaState::Failed)?;
+        Some(format!("disk {place}: this host's replica is not used: {}", failed.trouble.as_ref()?))
+    };
+    vm.config.all_disks().filter_map(why).collect()
 }
 
 /// What became of a VM when a host of it was left behind.

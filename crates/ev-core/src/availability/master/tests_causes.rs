@@ -11,7 +11,7 @@ use crate::ids::HostId;
 use crate::mirror::Trouble;
 use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, protect, protected, upgraded, vm_id};
 use crate::pool::{Causes, Command, PoolState, Story};
-use crate::report::{AmReport, GuestState};
+use crate::report::{AmReport, DiskReport, GuestState, ReplicaState};
 use crate::troubles::{Answered, BadPath, DiskFault, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
 
 /// Two VMs at Level 2 run on h1. h2 is pool master, and all that it proposes is committed.
@@ -25,6 +25,8 @@ struct Site {
     server: Answered,
     /// Of the first VM.
     addresses: Vec<std::net::IpAddr>,
+    /// What h1 says of the disks of the first VM.
+    disks: Vec<DiskReport>,
 }
 
 const NEAR: Answered = Answered { round_trip: Duration::from_millis(1), confirms: true, stopped: None, disk: None };
@@ -38,8 +40,16 @@ impl Site {
         }
         let (mut master, reporting) = (Master::new(H2), [H1, H2].map(|host| (host, Vec::new())).into());
         master.elected(at(0));
-        let mut site =
-            Self { state, master, now_ms: 0, beating: vec![H1], reporting, server: NEAR, addresses: Vec::new() };
+        let mut site = Self {
+            state,
+            master,
+            now_ms: 0,
+            beating: vec![H1],
+            reporting,
+            server: NEAR,
+            addresses: Vec::new(),
+            disks: Vec::new(),
+        };
         site.pass(10);
         assert_eq!(site.told(), []);
         site
@@ -57,8 +67,9 @@ impl Site {
                 let guest =
                     if runs { GuestState::Running { since: since(&self.state, vm) } } else { GuestState::Absent };
                 let addresses = if vm == 1 { self.addresses.clone() } else { Vec::new() };
+                let disks = if (vm, *host) == (1, H1) { self.disks.clone() } else { Vec::new() };
                 let report =
-                    AmReport { troubles: troubles.clone(), addresses, ..report(&self.state, vm, *host, guest) };
+                    AmReport { troubles: troubles.clone(), addresses, disks, ..report(&self.state, vm, *host, guest) };
                 self.master.report(now, report, &self.state);
             }
             if self.now_ms.is_multiple_of(1_000) {
@@ -237,4 +248,41 @@ fn a_snapshot_that_lacks_a_copy_is_an_alert_until_the_host_has_fetched_it() {
         site.pass(1);
         assert_eq!(site.told(), []);
     }
+}
+
+#[test]
+fn a_replica_that_the_active_host_can_not_open_is_an_alert_with_the_reason() {
+    let (mut site, disk) = (Site::new(), disk_id(1, 0));
+    site.state.must(site.state.change(1, AuthorityChange::ReplicaLost { disk, host: H1 }));
+    let trouble = Some("/dev/sdb has data that nobody has agreed to overwrite".to_owned());
+    site.disks = vec![DiskReport { trouble, ..DiskReport::new(disk, ReplicaState::Failed) }];
+    site.pass(15);
+    let [alert] = &site.told()[..] else { panic!("{:?}", site.told()) };
+    assert!(alert.message.contains("/dev/sdb has data"), "{alert:?}");
+}
+
+#[test]
+fn the_right_side_of_a_repair_is_known_only_if_one_host_alone_has_unreadable_blocks() {
+    let state = Site::new().state;
+    let (blocks, failed) = ("4 KiB of this host's replica could not be read", Trouble::LocalFailed.to_string());
+    for (of_h1, of_h2, right) in [
+        ("", "", None),
+        (blocks, "", Some(H2)),
+        ("", blocks, Some(H1)),
+        (blocks, blocks, None),
+        (blocks, &failed, None),
+    ] {
+        let reports = [(H1, of_h1), (H2, of_h2)].map(|(host, trouble)| {
+            (host, AmReport { troubles: vec![trouble.to_owned()], ..report(&state, 1, host, GuestState::Absent) })
+        });
+        assert_eq!(crate::scrub::right_side(&state.vms[&vm_id(1)], &reports.into()), right, "{of_h1}, {of_h2}");
+    }
+}
+
+#[test]
+fn a_host_that_runs_on_two_machines_is_an_alert() {
+    let mut site = Site::new();
+    site.master.host_troubles(H2, HostTroubles { doubled: [H1].into(), ..HostTroubles::default() });
+    site.pass(1);
+    assert_eq!(site.titles(), ["h1 runs on two machines"]);
 }

@@ -24,6 +24,9 @@ impl Master {
         self.alerts_of_paths(now, state, wanted);
         for host in state.hosts().filter(|host| is_alive(host.id)) {
             self.alerts_of_own_trials(host, state, wanted);
+            if self.troubles.iter().any(|(other, found)| is_alive(*other) && found.doubled.contains(&host.id)) {
+                wanted.add(&host.name, AlertKind::HostRunsTwice { host: host.id });
+            }
             let reports = |vm: &Vm, on: HostId, about: About| {
                 let report = self.last_report(vm.id, on).filter(|(at, _)| now.since(*at) < REPORT_FRESH);
                 report.is_some_and(|(_, report)| report.troubles.iter().any(|trouble| About::of(trouble) == about))

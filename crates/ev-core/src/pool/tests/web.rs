@@ -120,3 +120,17 @@ fn a_limited_token_works_in_its_networks_alone_and_its_use_is_noted_now_and_then
     assert!(!token(&state).is_use_news(500_000, from));
     assert!(token(&state).is_use_news(500_000, address("192.0.2.8")) && token(&state).is_use_news(1_000_000, from));
 }
+
+#[test]
+fn people_are_warned_when_the_authority_is_renewed_before_its_end_and_not_when_it_only_gets_other_names() {
+    let (mut state, year_ms) = (web_pool(), 365 * 24 * 3_600_000);
+    let warnings = [10 * year_ms, 10 * year_ms + 1_000, 19 * year_ms].map(|ends_unix_ms| {
+        let (certificate, key) = (String::new(), Sealed(String::new()));
+        let authority = WebAuthority { certificate, key, names: BTreeSet::new(), ends_unix_ms, generation: 0 };
+        state.must(Command::WebAuthoritySet { authority: Box::new(authority) });
+        let is_warning =
+            |event: &&std::sync::Arc<Event>| event.severity == Severity::Warning && event.text.contains("Import");
+        state.events.iter().filter(is_warning).count()
+    });
+    assert_eq!(warnings, [0, 0, 1]);
+}

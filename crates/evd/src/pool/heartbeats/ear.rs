@@ -27,12 +27,43 @@ const GAPS_WITHIN: Duration = Duration::from_secs(30);
 /// More heartbeats in a row are lost by an outage, not by a bad cable.
 const GAP_BEATS_MAX: u64 = 3;
 
+/// A host runs twice if its heartbeats return to another run this often within [`RETURNS_WITHIN`]. A restart returns at most once.
+const RETURNS_MANY: usize = 5;
+const RETURNS_WITHIN: Duration = Duration::from_secs(10);
+
+/// The last two runs of one host's daemon that were heard on a path.
+#[derive(Debug, Default)]
+struct Runs {
+    /// The highest heartbeat of each. The first one was heard last.
+    highest: [Option<Beat>; 2],
+    /// When the other run was heard again with a new heartbeat.
+    returns: VecDeque<Instant>,
+}
+
+impl Runs {
+    fn note(&mut self, beat: Beat, now: Instant) {
+        match self.highest {
+            [Some(last), _] if last.run == beat.run => self.highest[0] = Some(last.max(beat)),
+            // It is late, or played back.
+            [_, Some(other)] if other.run == beat.run && beat <= other => {}
+            [last, other] => {
+                if other.is_some_and(|other| other.run == beat.run) {
+                    self.returns.truncate(RETURNS_MANY - 1);
+                    self.returns.push_front(now);
+                }
+                self.highest = [Some(beat), last];
+            }
+        }
+    }
+}
+
 /// What came from one host on one path.
 #[derive(Debug, Default)]
 struct Heard {
     /// When heartbeats were found to be missing.
     gaps: VecDeque<Instant>,
     loses_packets: bool,
+    runs: Runs,
     /// The last sign of life.
     life: Option<(Beat, Instant)>,
     /// The newest heartbeat, be it valid or not. It is repeated to its sender.
@@ -90,6 +121,7 @@ impl Ear {
             let answers = heartbeat.received.is_some_and(|own| notes.was_just_sent(path, own, now));
             let is_valid = answers || !notes.answering.contains(&host);
             let heard = notes.heard.entry((host, path)).or_default();
+            heard.runs.note(beat, now);
             // Runs are numbered by the time of day, so an old one that is played back does not replace the present one. A host whose clock was
             // set back is silent for a moment first.
             let is_newer = |(newest, at): (Beat, Instant)| beat > newest || now.since(at) >= ANSWER_AGE_MAX;
@@ -114,6 +146,15 @@ impl Ear {
             let gaps = heard.gaps.iter().filter(|at| now.since(**at) < GAPS_WITHIN).count();
             heard.loses_packets = gaps >= GAPS_MANY || (heard.loses_packets && gaps > 1);
             heard.loses_packets
+        })
+    }
+
+    /// The hosts in whose name two machines send heartbeats.
+    pub fn doubled(&self, now: Instant) -> BTreeSet<HostId> {
+        let is_doubled =
+            |runs: &Runs| runs.returns.get(RETURNS_MANY - 1).is_some_and(|at| now.since(*at) < RETURNS_WITHIN);
+        self.with(|notes| {
+            notes.heard.iter().filter(|(_, heard)| is_doubled(&heard.runs)).map(|((host, _), _)| *host).collect()
         })
     }
 
@@ -232,5 +273,22 @@ mod tests {
         }
         assert_eq!(life(&one), Some(3 * SECOND / 10));
         assert_eq!(two.last()[&(ME, 0)], Instant(3 * SECOND / 10));
+    }
+
+    #[test]
+    fn two_machines_that_beat_as_one_host_are_found_but_not_a_restart_or_a_recording() {
+        let doubled = |old_sequence: fn(u64) -> u64| {
+            let ear = Ear::default();
+            ear.note(&heartbeat(beat(1, 100), None), 0, Instant(0));
+            for number in 1..20 {
+                for one in [beat(2, number), beat(1, old_sequence(number))] {
+                    ear.note(&heartbeat(one, None), 0, Instant(number * SECOND / 10));
+                }
+            }
+            [2, 20].map(|seconds| ear.doubled(Instant(seconds * SECOND)).contains(&OTHER))
+        };
+        assert_eq!(doubled(|number| 100 + number), [true, false]);
+        assert_eq!(doubled(|number| number), [false, false]);
+        assert_eq!(doubled(|_| 101), [false, false]);
     }
 }
