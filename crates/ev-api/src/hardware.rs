@@ -89,4 +89,7 @@ pub struct RemovedDiskView {
     pub removed: jiff::Timestamp,
     /// When its files are deleted for good.
     pub kept_until: jiff::Timestamp,
+    /// It has the only copy of data that is newer than a person's own file or device. So only a person's order removes it.
+    #[serde(default)]
+    pub is_only_copy: bool,
 }

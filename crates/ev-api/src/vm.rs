@@ -454,10 +454,11 @@ pub struct DifferenceView {
     pub bytes: u64,
 }
 
-/// A comparison. It changes nothing unless `repair_from` is given.
+/// A comparison. It changes nothing unless `repair_from` or `repair` is given.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Verify {
-    /// Of older clients, which did not say whose blocks are right: refused.
+    /// Repair if the right host is known, because the other one has unreadable blocks. Otherwise only compare, or refuse if the
+    /// replicas are known to differ.
     #[serde(default)]
     pub repair: bool,
     /// The host that has the right blocks. They replace those of the other host, which keeps the old ones.
@@ -526,6 +527,9 @@ pub struct DeletedVmView {
     pub deleted: jiff::Timestamp,
     /// When the disks are removed for good.
     pub kept_until: jiff::Timestamp,
+    /// It has the only copy of data that is newer than a person's own file or device. So only a person's order removes it.
+    #[serde(default)]
+    pub is_only_copy: bool,
     pub hosts: Vec<String>,
     /// Space that its disks take on all hosts; absent: no host has said so yet.
     pub bytes: Option<u64>,

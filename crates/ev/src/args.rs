@@ -60,8 +60,8 @@ pub struct Global {
     /// File with the token for --pool, `ev login` or `ev host-join`; `-` reads standard input. EV_TOKEN works too
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// Always refused, because every user of a machine can read command lines.
-    #[arg(long, global = true, hide = true)]
+    /// Works with a warning, because every user of a machine can read command lines.
+    #[arg(long, global = true, hide = true, conflicts_with = "token_file")]
     pub token: Option<String>,
     /// Socket of the local evd
     #[arg(long, global = true, help_heading = EVERYWHERE, value_name = "PATH", env = "EV_SOCKET", default_value = "/run/evenkeel/evd.sock")]
@@ -288,7 +288,7 @@ Every host answers for the whole pool, on UDP port 161, as EVENKEEL-MIB describe
     /// Make this host a member of the pool that issued the token
     #[command(after_help = "It asks for the token that `ev host-token` has printed on a host of the pool.")]
     HostJoin {
-        /// A token. Always refused, because every user of a machine can read command lines.
+        /// A token. It works with a warning, because every user of a machine can read command lines.
         #[arg(hide = true)]
         argument: Option<String>,
     },
@@ -508,6 +508,9 @@ may still hold old blocks in its memory, so shut it down before you repair its a
         /// Replace blocks that differ with those of this host, which has the right ones
         #[arg(long, value_name = "HOST")]
         repair_from: Option<String>,
+        /// Repair if the right host is known: the other one has unreadable blocks. Otherwise only compare
+        #[arg(long, conflicts_with = "repair_from")]
+        repair: bool,
         /// Repair only this disk
         #[arg(long, value_name = "NUMBER", requires = "repair_from")]
         disk: Option<usize>,

@@ -40,7 +40,6 @@ use ev_api::client::Client;
 use crate::args::{Arguments, Command, Format, Global, SupportCommand};
 use crate::connect;
 use crate::exit::Failure;
-use crate::secret;
 
 /// Runs the command on a small runtime.
 pub fn run(arguments: Arguments) -> Result<(), Failure> {
@@ -79,8 +78,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
         Command::SecondFactorOn => second_factor::turn_on(&connect::person(global)?, format).await,
         Command::SecondFactorCodes => second_factor::renew_codes(&connect::person(global)?, format).await,
         Command::SecondFactorOff => second_factor::turn_off(&connect::person(global)?).await,
-        Command::HostJoin { argument: Some(_) } => Err(secret::on_command_line()),
-        Command::HostJoin { argument: None } => host::join(global).await,
+        Command::HostJoin { argument } => host::join(global, argument.as_deref()).await,
         Command::HostLeave { end_pool } => host::leave(global, end_pool).await,
         Command::Maintenance(command) => maintenance::run(global, command).await,
         Command::PoolContinueAlone { other_host_is_off } => pool::continue_alone(global, other_host_is_off).await,

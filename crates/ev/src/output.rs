@@ -91,3 +91,8 @@ pub fn word(value: &impl Serialize) -> String {
 pub fn or_dash(value: Option<&str>) -> String {
     value.unwrap_or("-").to_owned()
 }
+
+/// Until when deleted disks are kept. The only copy of something has no such time.
+pub fn kept_until(at: jiff::Timestamp, is_only_copy: bool) -> String {
+    if is_only_copy { "you purge them".to_owned() } else { time(at) }
+}

@@ -1,5 +1,5 @@
-//! Secrets that a person gives: from a file, the environment, standard input, or typed without being shown. Never from the command line, which every
-//! user of a machine can read.
+//! Secrets that a person gives: from a file, the environment, standard input, or typed without being shown. A token on the command line
+//! works with a warning, because every user of a machine can read it there.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -15,8 +15,8 @@ const VARIABLE: &str = "EV_TOKEN";
 
 /// The token that a file or the environment has.
 pub fn given_token(global: &Global) -> Result<Option<String>, Failure> {
-    if global.token.is_some() {
-        return Err(on_command_line());
+    if let Some(token) = &global.token {
+        return Ok(Some(of_command_line(token)));
     }
     match &global.token_file {
         Some(file) => read_secret(file).map(Some).map_err(Failure::local),
@@ -24,12 +24,13 @@ pub fn given_token(global: &Global) -> Result<Option<String>, Failure> {
     }
 }
 
-/// What to say to somebody who gave a token as an argument.
-pub fn on_command_line() -> Failure {
-    Failure::usage(
-        "a token is not accepted on the command line, because every user of this machine can read it there".to_owned(),
-    )
-    .hint("use --token-file FILE or set EV_TOKEN. ev login and ev host-join also ask for it")
+/// Takes a token that was given as an argument, and warns.
+pub fn of_command_line(token: &str) -> String {
+    eprintln!(
+        "Warning: every user of this machine can read a token on the command line. Use --token-file FILE or set EV_TOKEN. \
+         ev login and ev host-join also ask for it"
+    );
+    token.trim().to_owned()
 }
 
 /// The token, asked for if nobody has given it.

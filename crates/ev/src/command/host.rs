@@ -35,8 +35,8 @@ pub async fn token(client: &Client, format: Format, minutes: u32) -> Result<(), 
     })
 }
 
-pub async fn join(global: &Global) -> Result<(), Failure> {
-    let token = secret::token(global)?;
+pub async fn join(global: &Global, argument: Option<&str>) -> Result<(), Failure> {
+    let token = argument.map_or_else(|| secret::token(global), |token| Ok(secret::of_command_line(token)))?;
     token.parse::<JoinTokenText>().map_err(|error: BadToken| Failure::usage(error.to_string()))?;
     let local = connect::local(global);
     let mut joined = local.within(JOIN_TIMEOUT).ask(JoinPool { how: PoolJoin { token } }).await?;

@@ -57,8 +57,8 @@ pub async fn dispatch(client: &Client, format: Format, command: Command) -> Resu
             terminal::join(stream).await
         }
         Command::DiskShow { vm } => disks(client, format, vm.as_deref()).await,
-        Command::DiskVerify { vm, repair_from, disk, wait } => {
-            verify(client, format, &vm, Verify { repair: false, repair_from, disk }, wait).await
+        Command::DiskVerify { vm, repair, repair_from, disk, wait } => {
+            verify(client, format, &vm, Verify { repair, repair_from, disk }, wait).await
         }
         Command::DiskPutBack { vm, host } => {
             let done = client.ask(PutBlocksBack { vm, how: PutBack { host } }).await?;
@@ -207,7 +207,8 @@ async fn show(client: &Client, format: Format, vm: &str) -> Result<(), Failure> 
             text.push_str(&disk_table(&vm.disks));
         }
         for disk in &vm.removed_disks {
-            let (index, size, until) = (disk.index, bytes(disk.size_bytes), output::time(disk.kept_until));
+            let (index, size, until) =
+                (disk.index, bytes(disk.size_bytes), output::kept_until(disk.kept_until, disk.is_only_copy));
             text.push_str(&format!("\nDisk {index} with {size} was removed. Its files are kept until {until}"));
         }
         if let Some(better) = &vm.better_cpu_model {

@@ -171,7 +171,7 @@ pub async fn list_deleted(client: &Client, format: Format) -> Result<(), Failure
                 [
                     vm.name.clone(),
                     output::time(vm.deleted),
-                    output::time(vm.kept_until),
+                    output::kept_until(vm.kept_until, vm.is_only_copy),
                     vm.hosts.join(", "),
                     or_dash(vm.bytes.map(output::bytes).as_deref()),
                     vm.uuid.to_string(),

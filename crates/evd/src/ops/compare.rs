@@ -1,11 +1,14 @@
 //! Comparisons of a VM's replicas, repairs that a person asks for, and putting back what a repair has replaced.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ev_api::vm::{Done, PutBack, Verify};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::ids::{DiskId, HostId, VmId};
-use ev_core::pool::JobKind;
+use ev_core::pool::{JobKind, PoolState};
+use ev_core::report::AmReport;
+use ev_core::scrub;
 use ev_core::vm::Vm;
 use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
@@ -31,6 +34,7 @@ pub async fn verify(call: &Call, vm: &str, verify: Verify) -> Result<Done, ApiEr
     let active = resolve::active_host(&state, vm)?;
     let only = disk(vm, verify.disk)?;
     let reports = call.member.live.reports_of(vm.id);
+    let (verify, note) = with_right_side(&state, vm, &reports, verify)?;
     let known_of = |disk: DiskId| {
         let told = reports.values().flat_map(|report| &report.disks).filter(|told| told.disk == disk);
         let told = told.filter_map(|told| told.comparison.as_ref()?.ended_unix_ms);
@@ -39,7 +43,38 @@ pub async fn verify(call: &Call, vm: &str, verify: Verify) -> Result<Done, ApiEr
     let disks = vm.config.all_disks().map(|(_, disk)| disk.id).filter(|disk| only.is_none_or(|only| only == *disk));
     let kind = JobKind::CompareDisks { disks: disks.map(|disk| (disk, known_of(disk))).collect() };
     let done = remote::ask(&call.member, active, CompareDisksHere { vm: vm.id.to_string(), how: verify }).await?;
-    Ok(Done { job: jobs::begin(call, vm.id, kind, None).await?, ..done })
+    Ok(Done { job: jobs::begin(call, vm.id, kind, None).await?, notes: note.into_iter().chain(done.notes).collect() })
+}
+
+/// Makes a repair that names no host into one that does, or into a comparison. The note says which.
+fn with_right_side(
+    state: &PoolState,
+    vm: &Vm,
+    reports: &BTreeMap<HostId, AmReport>,
+    verify: Verify,
+) -> Result<(Verify, Option<String>), ApiError> {
+    if !verify.repair || verify.repair_from.is_some() {
+        return Ok((verify, None));
+    }
+    let ask = format!("ev disk-verify {} --repair-from HOST", vm.name);
+    let repair_from = scrub::right_side(vm, reports).map(|host| state.member_name(host));
+    let differs =
+        |disk: DiskId| state.compared.get(&disk).is_some_and(|last| last.different_bytes > last.repaired_bytes);
+    let note = match &repair_from {
+        Some(host) => format!("the other host has unreadable blocks, so those of {host} replace all that differ"),
+        None if vm.config.all_disks().any(|(_, disk)| differs(disk.id)) => {
+            let message = "the replicas differ, and nothing shows which host has the right blocks";
+            return refuse(
+                ErrorCode::Refused,
+                message,
+                format!("look for storage errors on both hosts, then name it: {ask}"),
+            );
+        }
+        None => {
+            format!("the replicas are only compared. If they differ, name the host that has the right blocks: {ask}")
+        }
+    };
+    Ok((Verify { repair: false, repair_from, ..verify }, Some(note)))
 }
 
 pub async fn verify_here(call: &Call, vm: Uuid, verify: Verify) -> Result<Done, ApiError> {

@@ -24,6 +24,7 @@ fn deleted_view(member: &Member, state: &PoolState, deleted: &DeletedVm) -> Dele
         name: vm.name.clone(),
         deleted: timestamp(deleted.unix_ms),
         kept_until: timestamp(kept_until_unix_ms(state, deleted)),
+        is_only_copy: vm.config.disks.iter().any(|disk| vm.has_only_copy_of(disk)),
         hosts: vm.hosts.iter().map(|host| state.member_name(*host)).collect(),
         bytes: said.reduce(u64::saturating_add),
     }

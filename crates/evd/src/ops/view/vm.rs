@@ -109,6 +109,7 @@ fn removed_disk(state: &PoolState, removed: &RemovedDisk) -> Option<RemovedDiskV
         size_bytes: removed.disk.size_bytes,
         removed: timestamp(removed.unix_ms),
         kept_until: timestamp(removed.unix_ms.saturating_add(kept_ms)),
+        is_only_copy: removed.is_only_copy,
     })
 }
 
