@@ -5,7 +5,7 @@
 //! the whole run must end within 90 minutes, even on a machine that is four times slower than usual.
 
 /// What the scenario covers, and the name of its test below `tests/tests/scenarios/`.
-const EACH_CHANGE: [(&str, &str); 20] = [
+const EACH_CHANGE: [(&str, &str); 23] = [
     ("Level 1, a dead host", "level1_failover::a_level_1_guest_is_restarted_on_the_other_host"),
     (
         "Level 2, a dead host",
@@ -42,6 +42,15 @@ const EACH_CHANGE: [(&str, &str); 20] = [
     (
         "a page of the console without a pool master or a role",
         "console::without_a_pool_master_or_a_role_the_page_says_so_and_keeps_what_was_entered",
+    ),
+    (
+        "one alert for one cause",
+        "causes::protecting_two_vms_raises_no_warning_and_the_death_of_their_host_is_one_alert",
+    ),
+    ("the commands of earlier releases", "released::each_command_and_flag_of_the_releases_is_still_known"),
+    (
+        "the API of earlier releases",
+        "released::each_route_and_json_field_of_the_release_still_exists_and_no_request_needs_more",
     ),
     ("strangers and rubbish on every port", "bad_input::rubbish_on_every_port_disturbs_nobody"),
 ];

@@ -38,6 +38,7 @@ mod programs;
 mod protection;
 mod quorum_servers;
 mod reboots;
+mod released;
 mod set_back;
 mod sites;
 mod snapshots;
