@@ -13,6 +13,7 @@
   import { router, to } from "./router.svelte";
   import { session } from "./session.svelte";
   import { theme } from "./theme";
+  import { causes } from "./words/alerts";
   import { clock, count } from "./words/amounts";
   import { verdict } from "./words/verdict";
 
@@ -22,7 +23,7 @@
   const here = $derived(router.parts[0] ?? "");
   const kind = $derived(store.pool ? verdict(store.pool, store.vms, store.hosts).kind : "off");
   const isOld = $derived(!connection.isLive && (store.pool !== null || (connection.isAlone && store.time > 0)));
-  const waits = $derived(store.alerts.filter((alert) => alert.severity !== "info").length);
+  const waits = $derived(causes(store.alerts).filter((alert) => alert.severity !== "info").length);
   const underWay = $derived(store.jobs.filter((job) => job.state === "under-way").length);
   const badge = (path: string) => (path === "events" ? waits : path === "jobs" ? underWay : 0);
   const isOtherHost = $derived(connection.address !== location.origin);

@@ -3,6 +3,7 @@
   import type { Alert } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { here, router, to } from "../router.svelte";
+  import { afterTitle, causes } from "../words/alerts";
   import { when } from "../words/amounts";
   import { cure } from "../words/cure";
   import { OF_SEVERITY } from "../words/verdict";
@@ -14,8 +15,7 @@
   /** The same thing can be wrong with many VMs. It is said once. */
   const groups = $derived.by(() => {
     const all = new Map<string, Alert[]>();
-    for (const alert of store.alerts) {
-      if (vm !== null && alert.object !== vm) continue;
+    for (const alert of causes(store.alerts, vm)) {
       const key = alert.severity + alert.message;
       const group = all.get(key);
       if (group) group.push(alert);
@@ -39,8 +39,9 @@
     <li>
       <Mark kind={OF_SEVERITY[first.severity]} />
       <div>
-        <b>{first.message}</b>
-        <p>{first.action}</p>
+        <b>{(alerts.length === 1 && first.title) || first.message}</b>
+        {#if alerts.length === 1 && afterTitle(first)}<p>{afterTitle(first)}</p>{/if}
+        <p>To do: {first.action}</p>
         <small>
           {#if vm === null}about {#each alerts as alert, place (place)}{place ? ", " : ""}<ObjectName name={alert.object} address={way ? null : curedAt(alert)?.address} />{/each},{/if}
           since {when(first.since, store.time)}

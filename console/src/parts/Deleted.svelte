@@ -53,7 +53,7 @@
     <ul>
       {#each deleted as vm (vm.uuid)}
         <li>
-          <span><b>{vm.name}</b> <small>kept until {when(vm.kept_until, store.time)}{vm.bytes == null ? "" : `, ${size(vm.bytes)}`}</small></span>
+          <span><b>{vm.name}</b> <small>kept until {vm.is_only_copy ? "you remove it" : when(vm.kept_until, store.time)}{vm.bytes == null ? "" : `, ${size(vm.bytes)}`}</small></span>
           <input aria-label="Another name for {vm.name}" placeholder={vm.name} maxlength="200" bind:value={names[vm.uuid]} />
           <Button {off} onclick={() => void restore(vm)}>Restore</Button>
           <Button danger {off} onclick={() => (purged = vm)}>Remove for good</Button>

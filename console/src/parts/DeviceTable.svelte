@@ -63,7 +63,7 @@
       {#each vm.removed_disks as disk (disk.uuid)}
         <tr>
           <th scope="row">Removed disk {disk.index}</th>
-          <td>{size(disk.size_bytes)} <small>kept until {when(disk.kept_until, store.time)}</small></td>
+          <td>{size(disk.size_bytes)} <small>kept until {disk.is_only_copy ? "you remove it" : when(disk.kept_until, store.time)}</small></td>
           <td>
             <Button {off} onclick={() => (kept = { number: disk.index, isPurged: false })}>Restore</Button>
             <Button danger {off} onclick={() => (kept = { number: disk.index, isPurged: true })}>Remove for good</Button>

@@ -6,6 +6,7 @@ export function csv(rows: readonly (readonly string[])[]): string {
 
 function field(text: string): string {
   // A spreadsheet would take such a text for a formula. Names come from people, and can contain one.
-  const harmless = /^[=+\-@\t\r]/.test(text) ? `'${text}` : text;
+  // In many countries it divides at semicolons, so that a cell begins there too, or after a line break.
+  const harmless = text.replace(/(^|[;\n])(?="*[=+\-@\t\r])/g, "$1'");
   return /[",\r\n]/.test(harmless) ? `"${harmless.replaceAll('"', '""')}"` : harmless;
 }

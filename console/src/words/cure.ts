@@ -30,6 +30,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "link-ports-blocked":
     case "firewall-drops-frames":
     case "guests-emulated":
+    case "host-runs-twice":
     case "snapshots-lacking":
       return look("hosts", object);
     case "storage-low": {
