@@ -1,6 +1,7 @@
 //! Which schedules a test runs: all of its own, so many, or one that failed.
 //!
-//! `EVENKEEL_SEED=n` runs one, `EVENKEEL_TRACE=1` tells what happens in it, `EVENKEEL_SCHEDULES=n` runs so many.
+//! `EVENKEEL_SEED=n` runs one, `EVENKEEL_TRACE=1` tells what happens in it, `EVENKEEL_SCHEDULES=n` runs so many, and
+//! `EVENKEEL_FIRST_SEED=n` begins with another seed than 0.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,13 +24,14 @@ pub fn schedules(count: u64) -> u64 {
     number("EVENKEEL_SCHEDULES").unwrap_or(count)
 }
 
-/// The seed that was asked for alone, or the first `count`.
+/// The seed that was asked for alone, or `count` in a row.
 ///
 /// # Panics
 /// When `EVENKEEL_SEED` is set and is no number.
 #[must_use]
 pub fn seeds(count: u64) -> Range<u64> {
-    number("EVENKEEL_SEED").map_or(0..count, |seed| seed..seed + 1)
+    let first = number("EVENKEEL_FIRST_SEED").unwrap_or(0);
+    number("EVENKEEL_SEED").map_or(first..first + count, |seed| seed..seed + 1)
 }
 
 /// Whether all are run, so that they can be expected to contain something of everything.

@@ -19,7 +19,9 @@
 //! | from level 3 to 2 the standby's replicas stay good (seed 1603) | a start without what was acknowledged |
 //! | a lost standby's disks or memory stay (seed 4) | nobody acts at the end: output waits for ever |
 
-use ev_sim::availability::{Forecasts, Moves, Summary, forecast, moves, run};
+use ev_sim::availability::{
+    Deletions, Forecasts, Moves, Summary, deletions, forecast, leaving, moves, power_failure, run,
+};
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
 #[test]
@@ -49,4 +51,25 @@ fn a_vm_that_moves_has_one_owner_and_arrives_or_stays() {
     if all_are_run() {
         assert!(sum.arrived > 1_000 && sum.others > 500, "too little is tried: {sum:?}");
     }
+}
+
+#[test]
+fn a_replica_is_deleted_only_when_another_host_has_shown_its_own() {
+    let mut sum = Deletions::default();
+    for_each_seed(schedules(2_000), |seed| sum.add(deletions(seed)));
+    if all_are_run() {
+        assert!(sum.deleted > 500 && sum.left_without_drive > 50, "too little is tried: {sum:?}");
+    }
+}
+
+#[test]
+fn a_host_gives_up_its_part_only_when_the_other_one_runs_the_guest() {
+    let mut carried = 0;
+    for_each_seed(schedules(2_000), |seed| carried += leaving(seed).carried);
+    assert!(carried > 500 || !all_are_run(), "too few hosts leave: {carried}");
+}
+
+#[test]
+fn after_a_power_failure_the_guest_runs_on_whichever_host_returns() {
+    for_each_seed(schedules(1_000), power_failure);
 }

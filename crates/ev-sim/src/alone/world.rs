@@ -9,7 +9,8 @@ use ev_core::vm::Level;
 
 use super::disks::Folder;
 use super::run::Summary;
-use crate::availability::world::{VM, first_state, member};
+use crate::availability::first::{first_state, member};
+use crate::availability::world::VM;
 use crate::rng::Rng;
 
 pub(super) const QUORUM_SERVER: usize = 2;

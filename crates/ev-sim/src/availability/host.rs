@@ -8,7 +8,7 @@ use ev_core::availability::lease::Reporting;
 use ev_core::availability::master::Master;
 use ev_core::checkpoint::{Epoch, Output, Primary, Session};
 use ev_core::ids::{Generation, HostId};
-use ev_core::report::AmReport;
+use ev_core::report::{AmReport, DiskReport};
 use ev_core::time::Instant;
 use ev_core::vm::Vm;
 
@@ -128,6 +128,10 @@ pub(super) struct Host {
     pub(super) partner_reachable: bool,
     /// What was let out last, and the real time.
     pub(super) let_out: Option<(Checkpoint, u64)>,
+    /// Its daemon starts no AM: the drive has vanished, or the host is out of service.
+    pub(super) starts_no_am: bool,
+    /// What its AM reports of the disks.
+    pub(super) disk_reports: Vec<DiskReport>,
 }
 
 impl Host {
@@ -155,6 +159,8 @@ impl Host {
             partner_changed_ms: 0,
             partner_reachable: true,
             let_out: None,
+            starts_no_am: false,
+            disk_reports: Vec::new(),
         }
     }
 

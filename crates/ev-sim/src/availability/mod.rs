@@ -16,21 +16,27 @@
 //!   was last seen of it;
 //! - what a host that was replaced still lets out was done by the guest that runs elsewhere too, and it comes soon.
 //!
-//! `moves` also moves the PVM from host to host, at levels 0 and 2.
+//! `moves` also moves the PVM from host to host, at levels 0 and 2. `deletions` takes its protection away while drives vanish, and `leaving`
+//! takes hosts out of service. Each has an invariant of its own.
 //!
 //! Held at the end, when all faults are healed: the guest runs on one host and is seen, is redundant, and at level 3 can go on.
 
 mod checkpoints;
 mod content;
+mod deletions;
+pub(crate) mod first;
 mod forecast;
 mod host;
 mod leases;
+mod leaving;
 mod mirror;
 mod moves;
 mod networks;
 mod run;
 pub(crate) mod world;
 
+pub use deletions::{Deletions, deletions};
 pub use forecast::{Forecasts, forecast};
+pub use leaving::{Departures, leaving, power_failure};
 pub use moves::{Moves, moves};
 pub use run::{Summary, run};

@@ -8,11 +8,12 @@ use ev_core::jobs::{Look, look};
 use ev_core::pool::{Command, JobKind, PoolState, Stamped};
 use ev_core::vm::Level;
 
+use super::first::first_state;
 use super::run::play;
-use super::world::{InFlight, VM, World, first_state};
+use super::world::{InFlight, VM, World};
 
 /// How often the pool master looks whether a job is over.
-const JOBS_MS: u64 = 200;
+pub(super) const JOBS_MS: u64 = 200;
 
 /// The number of moves in a run, by their result.
 #[derive(Debug, Clone, Copy, Default)]
@@ -31,7 +32,7 @@ impl Moves {
 }
 
 /// The PVM is at level 0 on the first host, or at level 2 on both.
-fn begin(level: Level) -> PoolState {
+pub(super) fn begin(level: Level) -> PoolState {
     let mut state = first_state(Level::Component);
     state.features = FeatureLevel::SUPPORTED;
     if level == Level::Unprotected {
@@ -82,7 +83,7 @@ fn ask(world: &mut World) {
 }
 
 /// Stands in for the task that looks after jobs on the pool master.
-fn note_jobs(world: &mut World) {
+pub(super) fn note_jobs(world: &mut World) {
     let Some(leader) = world.leader else { return };
     let master = &world.hosts[leader].master;
     let report_of = |host: HostId| Some((host, master.last_report(VM, host)?.1.clone()));

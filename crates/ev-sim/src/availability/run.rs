@@ -155,7 +155,7 @@ fn report(world: &mut World, index: usize) {
         generation: keeper.vm().authority.generation,
         power: keeper.vm().authority.power,
         guest: keeper.guest_state(),
-        disks: Vec::new(),
+        disks: host.disk_reports.clone(),
         accelerator: None,
         level3: None,
         troubles: Vec::new(),

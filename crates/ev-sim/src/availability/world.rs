@@ -1,21 +1,19 @@
 //! Everything around the engines: real time, the store, messages in flight, links, and the invariants.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use ev_core::authority::{Authority, AuthorityChange, Origin, Power};
 use ev_core::availability::keeper::{Action, Event, Gate, Role};
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, NetworkId, PoolId, VmId};
-use ev_core::pool::{
-    Command, CpuFacts, Member, MemberKind, MemoryTracking, Network, Outcome, PoolInfo, PoolState, Refusal, Stamped,
-};
+use ev_core::ids::{DiskId, Generation, HostId, MemberId, VmId};
+use ev_core::pool::{Command, Outcome, PoolState, Refusal, Stamped};
 use ev_core::report::{AmReport, EndCause};
-use ev_core::vm::{Boot, Desired, Devices, DiskConfig, Firmware, GuestSystem, Level, Vm, VmConfig};
+use ev_core::vm::{Level, Vm};
 use uuid::Uuid;
 
 use super::checkpoints::Link;
 use super::content::Branches;
+use super::first::first_state;
 use super::host::{Checkpoint, Host, Life, Mirror, Qemu};
 use super::leases::Renewal;
 use super::run::Summary;
@@ -172,6 +170,9 @@ impl World {
     }
 
     pub(super) fn start_am(&mut self, index: usize) {
+        if self.hosts[index].starts_no_am {
+            return;
+        }
         // The configuration file may be old: any record up to the newest. The first one is the oldest that there is.
         let vm = if self.rng.per_mille(500) { self.vm().clone() } else { self.first.vms[&VM].clone() };
         let actions = self.hosts[index].start_am(self.now_ms, GRACE, vm);
@@ -266,10 +267,15 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, command: Command) -> Outcome {
-        let Authority { active, memory, .. } = self.vm().authority;
+        let Authority { active, memory, generation, .. } = self.vm().authority;
         self.trace(|| format!("{command:?}"));
         let outcome = self.state.apply(Stamped { unix_ms: self.now_ms, by: None, command });
-        if let Outcome::Authority(record) = &outcome {
+        let record = match &outcome {
+            Outcome::Authority(record) => Some(record.clone()),
+            // A job can begin with a switch to the standby.
+            _ => Some(self.vm().authority.clone()).filter(|new| new.generation != generation && new.active != active),
+        };
+        if let Some(record) = record {
             if record.active != active {
                 self.summary.takeovers += 1;
             }
@@ -531,66 +537,4 @@ impl World {
             eprintln!("{:6} ms  {}", self.now_ms, what());
         }
     }
-}
-
-pub(crate) fn member(id: u64, kind: MemberKind) -> Member {
-    let address: SocketAddr = "127.0.0.1:1".parse().expect("an address");
-    Member {
-        id: MemberId(id),
-        uuid: Uuid::from_u128(u128::from(id)),
-        name: format!("m{id}"),
-        kind,
-        peer: address,
-        api: None,
-        heartbeat_port: 1,
-        link_port_base: 1,
-        private: Vec::new(),
-        cpu: CpuFacts::default(),
-        qemu_version: String::new(),
-        machines: Vec::new(),
-        memory_tracking: MemoryTracking::Untried,
-    }
-}
-
-/// A pool of two hosts and a quorum server with one PVM, in sync, wished to run.
-pub(crate) fn first_state(level: Level) -> PoolState {
-    let mut state = PoolState::default();
-    let mut apply = |command| {
-        let outcome = state.apply(Stamped { unix_ms: 0, by: None, command });
-        assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
-    };
-    let pool = PoolInfo { id: PoolId(Uuid::from_u128(9)), name: "pool".to_owned() };
-    let network = Network {
-        id: NetworkId(Uuid::from_u128(8)),
-        name: "vm".to_owned(),
-        bridge: "ekbr-vm".to_owned(),
-        settings: Default::default(),
-    };
-    let first = Box::new(member(1, MemberKind::Host));
-    apply(Command::PoolCreate { pool, first, network, admin_token: String::new() });
-    apply(Command::MemberAdd { member: Box::new(member(2, MemberKind::Host)) });
-    apply(Command::MemberAdd { member: Box::new(member(3, MemberKind::QuorumServer)) });
-    let config = VmConfig {
-        vcpus: 1,
-        memory_mib: 64,
-        firmware: Firmware::Bios,
-        firmware_disk: None,
-        machine: "pc-q35-7.2".to_owned(),
-        cpu_model: "qemu64".to_owned(),
-        boot: Boot::Disk,
-        disks: vec![DiskConfig::new(0, DISK, 512)],
-        nics: Vec::new(),
-        start_order: 0,
-        system: GuestSystem::Linux,
-        devices: Devices::default(),
-        agent_port: false,
-    };
-    let host: HostId = MemberId(1);
-    apply(Command::VmCreate { id: VM, name: "vm".to_owned(), config: Box::new(config), host });
-    let hosts = [MemberId(1), MemberId(2)].into_iter().collect();
-    apply(Command::VmPlace { id: VM, level, hosts });
-    let change = AuthorityChange::ReplicaGood { disk: DISK, host: MemberId(2) };
-    apply(Command::VmAuthority { id: VM, if_generation: Generation(2), change });
-    apply(Command::VmDesire { id: VM, desired: Desired::Running });
-    state
 }

@@ -10,7 +10,7 @@ use ev_core::time::Instant;
 use ev_core::vm::Level;
 
 use super::run::Summary;
-use crate::availability::world::first_state;
+use crate::availability::first::first_state;
 use crate::rng::Rng;
 
 pub(super) const STEP_MS: u64 = 25;
