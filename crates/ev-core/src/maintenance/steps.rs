@@ -23,6 +23,8 @@ const MOVES_MAX: usize = 3;
 const DEVICE_JOB_MAX_MS: u64 = 300_000;
 /// VMs wait for this time for a host that does not answer. Then they leave in another way.
 const SILENT_MAX: Duration = Duration::from_secs(10);
+/// The same power failure may switch the other host off within this time. A VM that started there meanwhile could later start on no other host.
+const POWER_FAILURE: Duration = Duration::from_secs(20);
 /// A host must have been in sync for this time before its VMs move back to it.
 pub const RETURN_AFTER: Duration = Duration::from_secs(300);
 
@@ -89,7 +91,8 @@ impl Steps {
         let serves = |other: &HostId| *other != host && online.contains(other) && state.takes_vms(*other);
         let can_run = |other: HostId| vm.authority.holds_all_good(other) && has_room(situation, vm, other);
         // A host that does not return with the power is like one that has died: the VM starts, or the usual alert says why not.
-        let has_died = known.how.purpose == Purpose::PowerOff && self.is_lost(now, host);
+        let has_died = known.how.purpose == Purpose::PowerOff
+            && self.silent_since.get(&host).is_some_and(|since| now.since(*since) >= POWER_FAILURE);
         vm.hosts.iter().copied().filter(serves).any(|other| has_died || can_run(other))
     }
 

@@ -504,7 +504,7 @@ fn a_vm_starts_where_memory_is_short_only_if_its_own_host_does_not_return_with_t
     world.hosts.entry(H2).and_modify(|host| host.memory_mib = Some(100));
     world.pass_often(5, 1);
     assert_eq!(world.hosts_of()[1], None);
-    world.pass(10, true);
+    world.pass(20, true);
     assert_eq!(world.hosts_of()[1], Some(H2));
 }
 
@@ -515,7 +515,7 @@ fn a_vm_whose_only_disks_do_not_return_with_the_power_is_wanted_again_so_that_an
     world.state.must(world.state.change(2, lost));
     world.propose_after(1);
     assert_eq!(world.state.vm(2).desired, Desired::Shutdown, "its host may still be booting");
-    world.propose_after(10);
+    world.propose_after(20);
     assert_eq!(world.state.vm(2).desired, Desired::Running);
 }
 
