@@ -139,7 +139,7 @@ pub fn transfer(situation: Situation<'_>, vm: &Vm, to: HostId, room: Room) -> Re
     if let Some(obstacle) = of_room.into_iter().find(|obstacle| !is_accepted(obstacle)) {
         return Err(obstacle.into());
     }
-    if let Some(partner) = situation.reserved_for(vm, to).filter(|_| !is_protected) {
+    if let Some(partner) = situation.reserved_for(vm, to).filter(|_| !is_protected && room == Room::ForAllVms) {
         return Err(MoveObstacle::Reserved { host: host(), partner: state.member_name(partner) });
     }
     let of_sending = of_sending.into_iter().next().map(MoveObstacle::from);

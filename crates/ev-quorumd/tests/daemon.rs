@@ -390,7 +390,7 @@ async fn people_are_told_by_the_quorum_server_when_no_host_is_heard() {
         messages.map(|path| std::fs::read_to_string(path).unwrap()).collect::<String>()
     };
     let deadline = Instant::now() + patience();
-    for part in ["Subject: [test] test: the quorum server receives nothing", r#"{"kind": "hosts-silent"}"#] {
+    for part in ["Subject: [test] all hosts of test are silent", r#"{"kind": "hosts-silent"}"#] {
         while !messages().contains(part) {
             assert!(Instant::now() < deadline, "{part} is not in {}", messages());
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -167,9 +167,7 @@ fn no_vm_moves_to_a_host_that_is_down_or_leaving() {
 fn an_unprotected_vm_does_not_move_into_the_memory_that_protected_vms_need() {
     let mut pool = Pool::new();
     pool.facts(H2).memory_mib = Some(150);
-    for room in [Room::ForAllVms, Room::ForThisGuest] {
-        assert!(matches!(pool.to(H2, 3, room), Err(MoveObstacle::Reserved { .. })), "{:?}", pool.to(H2, 3, room));
-    }
+    assert!(matches!(pool.ask(3), Err(MoveObstacle::Reserved { .. })), "{:?}", pool.ask(3));
     assert!(pool.ask(2).is_ok(), "the memory is kept for this one");
     pool.state.settings.memory_reserve = false;
     assert!(pool.ask(3).is_ok());

@@ -34,6 +34,8 @@ const NEAR: Answered = Answered { round_trip: Duration::from_millis(1), confirms
 impl Site {
     fn new() -> Self {
         let mut state = upgraded(protected());
+        state.tokens.clear();
+        state.admin_tokens.clear();
         protect(&mut state, 2);
         for vm in [1, 2] {
             state.start(vm, H1, true);

@@ -200,7 +200,8 @@ fn memory_that_no_other_host_holds_for_long_is_an_alert_with_the_reason() {
     let mut bench = held();
     assert_eq!(simplex(&mut bench), None);
     bench.commit((1, AuthorityChange::StandbyLost { host: H2 }));
-    let (text, _) = simplex(&mut bench).expect("the disks are not redundant: at once, as at level 2");
+    assert_eq!(bench.pass(13_000), []);
+    let (text, _) = simplex(&mut bench).expect("the disks are not redundant, and no cause was found");
     assert!(text.contains("h2 lacks an up-to-date replica"), "{text}");
     bench.commit((1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H2 }));
     assert_eq!(bench.pass(9_000), []);
