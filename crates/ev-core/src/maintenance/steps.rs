@@ -167,6 +167,9 @@ impl Steps {
             _ if vm.moving.is_some() => Need::Step(Box::new(Command::VmMoveEnd { id: vm.id })),
             Some(Exit::Moves { .. }) if is_late => Need::AnotherWay("there is no time left to move it".to_owned()),
             Some(Exit::Moves { to }) => Need::AnotherWay(format!("{} is leaving, too", state.member_name(to))),
+            Some(Exit::Restarts { to }) if !state.takes_vms(to) => {
+                Need::AnotherWay(format!("{} is leaving, too", state.member_name(to)))
+            }
             Some(Exit::Restarts { .. } | Exit::ShutsDown) => self.end_of(now, unix_ms, (host, known), vm),
             None if vm.desired.is_off() => self.end_of(now, unix_ms, (host, known), vm),
             // The VM started on this host after the plan was made, or it has got another second host since then.
