@@ -3,6 +3,7 @@
 mod change;
 mod missing;
 mod restore;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -59,6 +60,8 @@ struct Slot {
     is_tried: bool,
     retries: Retries,
     trial: Trial,
+    /// While it is there, a person's file or device is known to have nothing but this replica.
+    witness: Option<witness::Witness>,
 }
 
 enum State {
@@ -120,6 +123,7 @@ impl Disks {
                 {
                     tracing::error!(disk = %slot.spec.disk, error = why, "the replica on this host can't be used");
                 }
+                slot.witness = witness::Witness::of(&slot.spec, &state).or(slot.witness.take());
                 (slot.state, slot.is_tried) = (state, true);
             }
         }
@@ -389,7 +393,7 @@ impl Slot {
         let state = State::Broken { fault: Fault::Lost, why: "there is no replica here yet".into() };
         let is_in_guest = disk.presence.is_now();
         let (retries, trial) = (Retries::default(), Trial::default());
-        Self { place, is_in_guest, location, spec, state, is_tried: false, retries, trial }
+        Self { place, is_in_guest, location, spec, state, is_tried: false, retries, trial, witness: None }
     }
 
     /// The storage can be mounted elsewhere by now. A replica that is open stays as it is.
@@ -401,7 +405,7 @@ impl Slot {
         }
         let DiskSpec { copy_rate_limit, storage_timeout, .. } = self.spec;
         self.spec = DiskSpec { copy_rate_limit, storage_timeout, ..location.spec(config, self.place, disk) };
-        self.location = location;
+        (self.location, self.witness) = (location, None);
     }
 
     /// Whether there is a closed replica. On a storage that is away, files are those of another one.
@@ -424,6 +428,7 @@ impl Slot {
         let closing = State::Broken { fault: Fault::Around, why };
         let State::Open(disk) = std::mem::replace(&mut self.state, closing) else { return };
         self.is_tried = false;
+        self.witness.iter_mut().for_each(witness::Witness::release);
         match std::thread::Builder::new().name("close".to_owned()).spawn(move || drop(disk)) {
             Ok(thread) => self.state = State::Closing(thread),
             // The disk was dropped with the thread's body.

@@ -172,3 +172,24 @@ fn a_return_to_a_damaged_snapshot_leaves_the_vm_as_it_was() {
     pool.ok("h1", &["vm-start", "db", "--wait"]);
     pool.ok("h1", &["snapshot-delete", "db", "monday", "--yes"]);
 }
+
+#[test]
+fn a_persons_files_stay_replicas_when_the_drives_with_their_metadata_are_replaced() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let places = ["h1", "h2"].map(|host| {
+        fs::write(lab.further(host, "db.raw"), vec![u8::from(host == "h1"); 8 << 20]).unwrap();
+        format!("{host}:{}", lab.further(host, "db.raw").display())
+    });
+    let vm = protected_vm(pool, &["--existing-disk", &places[0], "--replica", &places[1]]);
+    pool.ok("h1", &["vm-start", "db", "--wait"]);
+    for host in ["h2", "h1"] {
+        lab.fail_disk(host, DiskKind::Storage).unwrap();
+        lab.repair_disk(host, DiskKind::Storage, RepairKind::Blank).unwrap();
+        eventually("new metadata, and two good replicas", LIMIT, || {
+            let (has_metadata, now) = (replica(&lab, host, &vm).with_extension("meta").exists(), pool.vm("h1", "db"));
+            if has_metadata && now.disks[0].in_sync { Ok(()) } else { Err(format!("{has_metadata}: {:?}", now.disks)) }
+        });
+    }
+    assert!(["h1", "h2"].iter().all(|host| fs::read(lab.further(host, "db.raw")).unwrap() == vec![1; 8 << 20]));
+}

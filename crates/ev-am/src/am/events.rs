@@ -360,6 +360,9 @@ impl Am {
         if repair || self.disks.storage_was_tried() {
             self.disks.close_failed(std::time::Instant::now(), &self.keeper.vm().authority);
         }
+        if repair {
+            self.disks.close_without_metadata(&self.keeper.vm().authority);
+        }
         if repair && self.disks.all_open().is_none() {
             self.act_on_disks();
         }

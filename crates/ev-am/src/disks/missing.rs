@@ -80,13 +80,15 @@ pub(super) fn repair(slot: &mut Slot, vm: &Vm, config: &AmConfig, has_lost_disk:
             slot.create(config, Initial::Source);
         }
         // Damaged or lost, and the record does not count on it: what is there is put aside for a person to look at.
-        Making::Target => match slot.location.target(config) {
-            Ok(initial) => {
-                put_aside(spec);
-                slot.create(config, initial);
+        Making::Target => {
+            match slot.witness.take().map_or_else(|| slot.location.target(config), |_| Ok(Initial::Target)) {
+                Ok(initial) => {
+                    put_aside(spec);
+                    slot.create(config, initial);
+                }
+                Err(why) => slot.state = State::Broken { fault: Fault::Lost, why },
             }
-            Err(why) => slot.state = State::Broken { fault: Fault::Lost, why },
-        },
+        }
         Making::AskToLose => return Some(AuthorityChange::ReplicaLost { disk: spec.disk, host: config.host }),
         Making::Source => {}
         Making::Nothing => {

@@ -9,6 +9,7 @@ use ev_api::event::{AlertView, Severity};
 use ev_api::forecast::{FailureKind, Fate, NetworkKind, OutlookView};
 use ev_api::job::{JobState, JobView};
 use ev_api::pool::PoolView;
+use ev_api::snapshot::SnapshotView;
 use ev_api::vm::{Health, PowerState, VmView};
 use ev_lab::Network;
 use ev_tests::eventually;
@@ -104,9 +105,13 @@ pub fn jobs_end(site: &Site<'_>) {
     });
 }
 
-pub fn after_round(site: &mut Site<'_>) {
+/// `blank`: the host that has got a blank drive in this round.
+pub fn after_round(site: &mut Site<'_>, blank: Option<&str>) {
     jobs_end(site);
-    eventually("the pool to become healthy without a person", LIMIT, || health(site));
+    eventually("the pool to become healthy without a person", LIMIT, || {
+        blank.into_iter().for_each(|host| site.allow_overwriting_if_asked(host));
+        health(site)
+    });
     for guest in 0..site.guests.len() {
         let (before, acknowledged) = (site.guests[guest].checked, site.guests[guest].stop_writing());
         site.written += acknowledged - before;
@@ -130,9 +135,11 @@ fn health(site: &Site<'_>) -> Result<(), String> {
         return Err(format!("{alert:?}"));
     }
     for vm in &vms {
+        // The pool takes half a minute to notice a lost copy.
+        let has_files = |snapshot: &SnapshotView| vm.hosts.iter().all(|host| copy(site, host, vm, snapshot).exists());
         let mut listed = site.snapshots_of(&vm.name).into_iter();
-        if let Some(snapshot) = listed.find(|snapshot| snapshot.hosts != vm.hosts) {
-            return Err(format!("{} is on {:?}, but: {snapshot:?}", vm.name, vm.hosts));
+        if let Some(snapshot) = listed.find(|snapshot| snapshot.hosts != vm.hosts || !has_files(snapshot)) {
+            return Err(format!("{} is on {:?}, and a copy is missing: {snapshot:?}", vm.name, vm.hosts));
         }
     }
     Ok(())
@@ -146,7 +153,7 @@ fn check_snapshots(site: &mut Site<'_>, name: &'static str, now: &RangeInclusive
     }
     for snapshot in listed {
         for host in &snapshot.hosts {
-            let path = folder(site, host, &vm).join(format!("snapshots/{}/disk-0.raw", snapshot.uuid));
+            let path = copy(site, host, &vm, &snapshot);
             let counts = site.snapshots.entry((name, snapshot.name.clone())).or_insert_with(|| now.clone());
             let found = check_file(&path, counts);
             // All copies must be the same, now and later.
@@ -162,6 +169,10 @@ pub fn check_clone(site: &Site<'_>, clone: &VmView, counts: &RangeInclusive<u64>
 fn folder(site: &Site<'_>, host: &str, vm: &VmView) -> PathBuf {
     let plan = site.lab.plan();
     plan.state_dir(plan.node(host).expect("a host of the lab")).join(format!("vms/{}", vm.uuid))
+}
+
+fn copy(site: &Site<'_>, host: &str, vm: &VmView, snapshot: &SnapshotView) -> PathBuf {
+    folder(site, host, vm).join(format!("snapshots/{}/disk-0.raw", snapshot.uuid))
 }
 
 /// Returns the count of writes in a raw disk, which must be one of `counts`.

@@ -76,9 +76,6 @@ fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
         happened.push(format!("fault: {}", fault.name()));
     }
     happened.extend(operation.map(|operation| operation.end(site)));
-    if let Some(host) = blank {
-        site.allow_overwriting(host);
-    }
-    checks::after_round(site);
+    checks::after_round(site, blank);
     happened
 }

@@ -74,21 +74,14 @@ impl<'a> Site<'a> {
         format!("{host}:{}", self.lab.further(host, "own.raw").display())
     }
 
-    /// A host with a blank drive no longer knows that the person's file is a replica. Only a person can allow a copy into it, so this
-    /// waits for the alert that asks for that.
-    pub fn allow_overwriting(&self, host: &str) {
-        let vm = self.vm(OWN);
-        if !vm.hosts.iter().any(|own| own == host) {
-            return;
+    /// A host that has restarted with a blank drive no longer knows that the person's file is a replica. Only a person can allow a
+    /// copy into it, and does so when an alert asks for that.
+    pub fn allow_overwriting_if_asked(&self, host: &str) {
+        if self.pool.ev("h1", &["alert-list", "--all"]).is_ok_and(|alerts| alerts.contains("--overwrite")) {
+            let level = self.vm(OWN).level.to_string();
+            // The next check of the pool's health repeats it.
+            let _ = self.pool.ev("h1", &["vm-protect", OWN, "--level", &level, "--overwrite", &self.own_file(host)]);
         }
-        eventually("an alert that asks for --overwrite", LIMIT, || {
-            let alerts = self.pool.ev("h1", &["alert-list", "--all"]).map_err(|failure| failure.to_string())?;
-            if alerts.contains("--overwrite") { Ok(()) } else { Err(alerts) }
-        });
-        self.insist(
-            &["vm-protect", OWN, "--level", &vm.level.to_string(), "--overwrite", &self.own_file(host)],
-            || true,
-        );
     }
 
     pub fn begin_round(&mut self) {
