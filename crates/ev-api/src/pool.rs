@@ -299,7 +299,7 @@ pub struct SettingsView {
     #[serde(default)]
     pub storage_timeout_ms: Option<u64>,
     /// For this time, a host may run its protected VMs without an answer of the pool master; 2000 to 30000. After a failure, VMs at Levels
-    /// 1 and 2 restart no earlier. It must be at least 1500 more than `detection_ms`.
+    /// 1 and 2 restart no earlier. It must be at least twice `detection_ms`, and 1200 more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
     /// A host that is silent on every network for this time counts as dead; 400 to 10000.

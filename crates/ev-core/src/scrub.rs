@@ -8,6 +8,7 @@ pub mod copies;
 
 use std::collections::BTreeMap;
 
+use crate::authority::Power;
 use crate::ids::{HostId, VmId};
 use crate::pool::{CLOCKS_DIFFER_MS_MAX, PoolState};
 use crate::report::AmReport;
@@ -22,17 +23,20 @@ const SPREAD_PART: u64 = 8;
 /// named. A drive that lost writes although it had confirmed a flush can have lost a part of its log as well.
 const AFTER_RETURN_MS: u64 = 600_000;
 
-/// The host whose blocks a repair takes if a person names none: the drive of the other one has unreadable blocks, and its own has no
-/// fault.
+/// The disk that can be repaired although a person has named no host, and the host that has its right blocks. The other host's replica of
+/// this disk has had unreadable blocks, and no running guest has read from it. The right host's drives have no fault.
 #[must_use]
-pub fn right_side(vm: &Vm, reports: &BTreeMap<HostId, AmReport>) -> Option<HostId> {
-    let has = |host: &HostId, about: About| {
-        reports.get(host).map(|report| report.troubles.iter().any(|trouble| About::of(trouble) == about))
+pub fn right_side(vm: &Vm, reports: &BTreeMap<HostId, AmReport>) -> Option<(usize, HostId)> {
+    let is_sound = |host: &&HostId| {
+        let is_fault = |trouble: &String| matches!(About::of(trouble), About::OwnBlocks | About::OwnStorage);
+        reports.get(host).is_some_and(|report| !report.troubles.iter().any(is_fault))
     };
-    let wrong = vm.hosts.iter().find(|host| has(host, About::OwnBlocks) == Some(true))?;
-    let is_sound =
-        |host: &&HostId| [About::OwnBlocks, About::OwnStorage].iter().all(|about| has(host, *about) == Some(false));
-    vm.hosts.iter().filter(|host| *host != wrong).find(is_sound).copied()
+    let right = *vm.hosts.iter().find(is_sound)?;
+    let is_used = |host: HostId| vm.authority.power != Power::Off && vm.authority.active == Some(host);
+    let wrong = vm.hosts.iter().find(|host| **host != right && !is_used(**host))?;
+    let unreadable = reports.get(wrong)?.troubles.iter().filter(|trouble| About::of(trouble) == About::OwnBlocks);
+    let mut places = unreadable.filter_map(|trouble| trouble.strip_prefix("disk ")?.split_once(':')?.0.parse().ok());
+    Some((places.next()?, right))
 }
 
 /// The VM that `host` should compare next: it is active for it, all replicas count, and it was not compared for longest. Only VMs that `may`

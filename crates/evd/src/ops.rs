@@ -3,7 +3,7 @@
 //! Most functions run on the pool master. Where another host has to do something, the master asks that host, which runs the function whose name
 //! ends in `_here`. The functions of `membership` run on the host that the user asked.
 
-mod ask_am;
+pub mod ask_am;
 pub mod audit;
 pub mod cd;
 pub mod certificate;

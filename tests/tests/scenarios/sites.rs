@@ -43,13 +43,13 @@ fn with_longer_times_a_host_can_stand_still_for_seconds_and_a_dead_one_is_still_
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny_on(&lab, "h1");
     let (pool, boot_id) = (protected.pool, protected.boot_id());
-    for (arguments, words) in [(["--detection", "8000"], "at least 9500 ms"), (["--lease", "1000"], "2000 to 30000")] {
+    for (arguments, words) in [(["--detection", "8000"], "at least 17200 ms"), (["--lease", "1000"], "2000 to 30000")] {
         let refusal = pool.ev("h1", &[&["pool-set"][..], &arguments].concat()).expect_err(words).message;
         assert!(refusal.contains(words), "{refusal}");
     }
-    let set: SettingsView = pool.json("h1", &["pool-set", "--detection", "8000", "--lease", "12000"]);
-    assert_eq!((set.detection_ms, set.lease_ms), (Some(8_000), Some(12_000)));
-    let refusal = pool.ev("h1", &["pool-set", "--lease", "10000"]).expect_err("a VM has the longer lease").message;
+    let set: SettingsView = pool.json("h1", &["pool-set", "--detection", "8000", "--lease", "18000"]);
+    assert_eq!((set.detection_ms, set.lease_ms), (Some(8_000), Some(18_000)));
+    let refusal = pool.ev("h1", &["pool-set", "--lease", "17500"]).expect_err("a VM has the longer lease").message;
     assert!(refusal.contains("tiny"), "{refusal}");
     load.wait_for_more(100, LIMIT);
     lab.freeze("h1").unwrap();
@@ -58,7 +58,7 @@ fn with_longer_times_a_host_can_stand_still_for_seconds_and_a_dead_one_is_still_
     load.wait_for_more(50, LIMIT);
     assert_eq!(protected.boot_id(), boot_id, "the guest ran on");
     let takeover = protected.kill_active(&load, "h2");
-    assert!(takeover.service_back > Duration::from_secs(12), "{takeover:?}");
+    assert!(takeover.service_back > Duration::from_secs(17), "{takeover:?}");
     protected.assert_nothing_lost(load);
 }
 

@@ -55,7 +55,7 @@ impl FileSystems {
             Ok(()) => Ok(at_rest),
             Err(error @ AgentError::TooSlow { .. }) => {
                 // The agent takes the next command as soon as it has finished this one.
-                tokio::spawn(at_rest.end_within(LATE_TIME_MAX));
+                tokio::spawn(timeout(LATE_TIME_MAX, at_rest.end_late()));
                 Err(error)
             }
             Err(error) => Err(error),
@@ -104,12 +104,8 @@ impl AtRest {
     ///
     /// # Errors
     /// Why they may not have been at rest until now. Windows ends the rest by itself after 10 s, and reports that as an error.
-    pub async fn end(self) -> Result<(), String> {
-        self.end_within(THAW_TIME_MAX).await
-    }
-
-    async fn end_within(mut self, limit: Duration) -> Result<(), String> {
-        match self.agent.thaw(limit).await {
+    pub async fn end(mut self) -> Result<(), String> {
+        match self.agent.thaw(THAW_TIME_MAX).await {
             Ok(count) => {
                 self.continue_again = false;
                 if count > 0 {
@@ -123,6 +119,15 @@ impl AtRest {
                 Err(error.to_string())
             }
         }
+    }
+
+    /// Asks again and again, because an agent that restarts loses its requests.
+    async fn end_late(mut self) {
+        let mut thawed = self.agent.thaw(THAW_TIME_MAX).await;
+        while let Err(AgentError::TooSlow { .. }) = thawed {
+            thawed = self.agent.thaw(THAW_TIME_MAX).await;
+        }
+        self.continue_again = thawed.is_err();
     }
 }
 

@@ -19,6 +19,18 @@ const REDUNDANCY_ACTION: &str = "start the other host again, or repair its disk.
 /// Each of both hosts has data that the other one lacks, so only a person can decide.
 const FORK_ACTION: &str = "decide which host has the right data. On the other one, run ev vm-shutdown --all, ev host-leave \
                            --end-pool and ev host-join. It keeps its disks, and ev alert-list then says how to use them";
+const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
+const FETCH_ACTION: &str =
+    "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)";
+const SILENT_NETWORK_ACTION: &str =
+    "check this network's cables, switches and addresses (ev host-list shows the silent paths)";
+const STOPPED_ACTION: &str = "do what the message says. Until then, this host shows an old state of the pool";
+const TOKEN_ACTION: &str = "make a new token (ev token-create), and give it to the programs that use this one";
+const AWAY_ACTION: &str = "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all";
+const STUCK_ACTION: &str = "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
+    automatically";
+const REACH_ACTION: &str = "start that host again. Only if it is lost for good, restore an older state, without the newest \
+    writes: ev vm-revert";
 
 impl AlertKind {
     /// What a person should do about it. `object` is the name of the host or VM that the alert is about.
@@ -26,10 +38,7 @@ impl AlertKind {
     pub fn action(&self, object: &str) -> String {
         match self {
             Self::HostDown { .. } => format!("check {object}'s power and cables"),
-            Self::HostAwaited { .. } => format!(
-                "check {object}'s power and cables. It comes back automatically. If it is lost for good: ev \
-                 host-remove {object} --force"
-            ),
+            Self::HostAwaited { .. } => awaited_action(object),
             Self::DaemonSilent { .. } => format!(
                 "do not switch {object} off. Check its system disk, and the log of its daemon (journalctl --unit evd)"
             ),
@@ -40,43 +49,28 @@ impl AlertKind {
                 "add a quorum server on a machine outside of this pool (ev quorum-add). Then: ev quorum-remove {object}"
             ),
             Self::NetworkFaulty { fault, .. } => path_action(*fault),
-            Self::LinkPortsBlocked { port, .. } => {
-                format!(
-                    "let TCP port {port} through the firewalls of both hosts. Each VM has its own port, from 7500 on"
-                )
-            }
-            Self::HostRunsTwice { .. } => {
-                "switch the old machine off, and erase its disks before it joins a network again".into()
-            }
+            Self::LinkPortsBlocked { port, .. } => port_action(*port),
+            Self::HostRunsTwice { .. } => TWICE_ACTION.into(),
             Self::FirewallDropsFrames { repair, .. } | Self::UplinkManaged { repair, .. } => {
                 format!("run on {object}: {repair}")
             }
             Self::GuestsEmulated { .. } => format!("run ev check on {object}. It says how to turn KVM on"),
             Self::SnapshotsLacking { why: None, .. } => "nothing. ev snapshot-list shows the copies".into(),
-            Self::SnapshotsLacking { .. } => {
-                "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)"
-                    .into()
-            }
+            Self::SnapshotsLacking { .. } => FETCH_ACTION.into(),
             Self::IsolationAddressSilent { .. } => ISOLATION_ACTION.into(),
             Self::PoolForked { .. } | Self::VmForked { .. } => FORK_ACTION.into(),
             Self::HostOutOfService { purpose, .. } => return_action(*purpose, object),
-            Self::NetworkSilent { .. } => {
-                "check this network's cables, switches and addresses (ev host-list shows the silent paths)".into()
-            }
+            Self::NetworkSilent { .. } => SILENT_NETWORK_ACTION.into(),
             Self::NoPoolMaster { .. } => "start the members that don't answer, or repair the network to them".into(),
             Self::HostsSilent => "check the hosts' power, and the network between them and the quorum server".into(),
-            Self::MemberStopped { .. } => {
-                "do what the message says. Until then, this host shows an old state of the pool".into()
-            }
+            Self::MemberStopped { .. } => STOPPED_ACTION.into(),
             Self::NoQuorumServer => "add a quorum server on a third machine (ev quorum-add)".into(),
             Self::QuorumServerSilent { .. } => "start the quorum server again, or check the network to it".into(),
             Self::TokenWithoutEnd { id, .. } => format!(
                 "make a new token, which ends after some time (ev token-create), and use it instead. Then revoke this \
                  one: ev token-revoke {id}"
             ),
-            Self::TokenEnds { .. } => {
-                "make a new token (ev token-create), and give it to the programs that use this one".into()
-            }
+            Self::TokenEnds { .. } => TOKEN_ACTION.into(),
             Self::TokenEnded { id, .. } => {
                 format!("make a new token for them (ev token-create), and remove this one: ev token-revoke {id}")
             }
@@ -87,9 +81,7 @@ impl AlertKind {
             Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
             Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
             Self::KvmTrialFails { .. } => KVM_ACTION.into(),
-            Self::StorageAway { .. } => {
-                "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all".into()
-            }
+            Self::StorageAway { .. } => AWAY_ACTION.into(),
             Self::StorageLow { snapshots, .. } => storage_action(snapshots),
             Self::DisksPutAside { host_name, folder, .. } => format!(
                 "to use them, make a VM of them on {host_name}: ev vm-import NAME {folder}/disk-0.raw. \
@@ -97,17 +89,9 @@ impl AlertKind {
             ),
             Self::UplinkDown { uplink, through, .. } => uplink_action(uplink, through.is_some(), object),
             Self::VmFailing { .. } => "see ev vm-show and the log of QEMU on its host".into(),
-            Self::VmStuck { .. } => {
-                "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
-                 automatically"
-                    .into()
-            }
+            Self::VmStuck { .. } => STUCK_ACTION.into(),
             Self::HostsLeftBehind { left, .. } => left.action().into(),
-            Self::DisksOutOfReach { .. } => {
-                "start that host again. Only if it is lost for good, restore an older state, without the newest \
-                 writes: ev vm-revert"
-                    .into()
-            }
+            Self::DisksOutOfReach { .. } => REACH_ACTION.into(),
             Self::NoRedundancy { .. } => REDUNDANCY_ACTION.into(),
             Self::MemoryNotHeld { lack, .. } => lack.action().into(),
             Self::VmTrouble { host, trouble, .. } => trouble_action(About::of(trouble), host, object),
@@ -161,6 +145,17 @@ impl MemoryLack {
             }
         }
     }
+}
+
+fn awaited_action(host: &str) -> String {
+    format!(
+        "check {host}'s power and cables. It comes back automatically. If it is lost for good: ev \
+         host-remove {host} --force"
+    )
+}
+
+fn port_action(port: u16) -> String {
+    format!("let TCP port {port} through the firewalls of both hosts. Each VM has its own port, from 7500 on")
 }
 
 fn system_disk_action(fault: DiskFault, member: &str) -> String {

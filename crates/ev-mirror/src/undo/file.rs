@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use ev_core::mirror::History;
 use ev_storage::durable::sync_folder_of;
 
 use super::pieces::{self, AHEAD_BYTES_MAX, Pieces};
@@ -17,6 +18,7 @@ use super::{UndoError, UndoIdentity, UndoPaths, io_error, temporary};
 use crate::cache;
 use crate::extent::Extent;
 use crate::metadata::PAGE_BYTES;
+use crate::snapshot::room_left;
 
 /// Old data that is collected before it is written out.
 const APPEND_BYTES_MAX: usize = 4 << 20;
@@ -87,6 +89,13 @@ impl UndoFile {
 
     /// Saves what `extents` hold in `replica` now, durably. `replica` must not be open for direct I/O.
     pub fn save(&mut self, replica: &File, extents: &[Extent]) -> Result<(), UndoError> {
+        // A person's old data can be as large as the disk, and must not take the space that the guests of other VMs need.
+        if self.identity.current == History::NONE.current && room_left(&self.file).is_ok_and(|bytes| bytes == 0) {
+            return Err(UndoError::NotAppended {
+                path: self.path.clone(),
+                source: io::Error::from_raw_os_error(libc::ENOSPC),
+            });
+        }
         self.clone_pieces(replica, extents)?;
         let mut records = Vec::new();
         let mut added = BTreeSet::new();

@@ -194,3 +194,17 @@ proptest! {
         prop_assert!(fixture.restored() == fixture.old);
     }
 }
+
+#[test]
+fn the_old_data_of_a_person_leaves_the_last_free_space_to_guests() {
+    if !ev_testkit::is_second_run() {
+        return ev_testkit::run_again(Path::new("/"), "mount -t tmpfs -o size=64M none /mnt; exec \"$@\"");
+    }
+    let (fixture, identity) = (Fixture::new(), UndoIdentity { current: Generation::NONE, ..identity() });
+    let mut file = UndoFile::open_or_create(Path::new("/mnt/disk-0.undo"), identity).unwrap();
+    std::fs::write("/mnt/other", vec![1; 62 << 20]).unwrap();
+    let mut save = || file.save(&fixture.replica(), &[Extent { offset: 0, length: 4096 }]);
+    assert!(matches!(save(), Err(UndoError::NotAppended { .. })));
+    std::fs::remove_file("/mnt/other").unwrap();
+    save().unwrap();
+}

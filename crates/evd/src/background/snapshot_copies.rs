@@ -15,18 +15,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, SnapshotId};
 use ev_core::pool::{Command, Snapshot, SnapshotChange};
 use ev_storage::durable;
+use ev_wire::am::{AmAnswer, AmCall};
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::transport::PeerClient;
 use rustix::fs::{Advice, SeekFrom};
 
 use super::snapshots::remove;
 use crate::app::App;
+use crate::ops::ask_am::ask_am;
 use crate::pool::host_status::storage;
 use crate::pool::member::Member;
 use crate::vms::files;
+use crate::vms::process::CALL_TIMEOUT;
 
 /// Time between two checks for lacking copies.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -96,6 +100,15 @@ impl Fetcher {
     }
 
     async fn fetch(&self, id: SnapshotId, snapshot: &Snapshot, source: HostId) -> anyhow::Result<()> {
+        if let Ok(AmAnswer::Status(report)) = ask_am(&self.app, snapshot.vm, &AmCall::Status, CALL_TIMEOUT).await {
+            // It would never report the copy, which would then be taken for lost.
+            ensure!(
+                report.features >= FeatureLevel::FETCHED_SNAPSHOTS,
+                "its Availability Manager is older than Evenkeel: end the process ev-am --config …/{}/am.json on this host. The guest \
+                 keeps running",
+                snapshot.vm
+            );
+        }
         let (app, folder) = (Arc::clone(&self.app), self.folder(snapshot.vm));
         let (new, left) = (folder.clone(), folder.clone());
         blocking(move || {

@@ -57,13 +57,16 @@ fn with_right_side(
         return Ok((verify, None));
     }
     let ask = format!("ev disk-verify {} --repair-from HOST", vm.name);
-    let repair_from = scrub::right_side(vm, reports).map(|host| state.member_name(host));
+    let known = scrub::right_side(vm, reports).filter(|(disk, _)| verify.disk.is_none_or(|only| only == *disk));
+    let (disk, repair_from) = known.map(|(disk, host)| (disk, state.member_name(host))).unzip();
     let differs =
         |disk: DiskId| state.compared.get(&disk).is_some_and(|last| last.different_bytes > last.repaired_bytes);
-    let note = match &repair_from {
-        Some(host) => format!("the other host has unreadable blocks, so those of {host} replace all that differ"),
+    let note = match disk.zip(repair_from.as_ref()) {
+        Some((disk, host)) => {
+            format!("only disk {disk} is repaired, with the blocks of {host}. The other host could not read some of it")
+        }
         None if vm.config.all_disks().any(|(_, disk)| differs(disk.id)) => {
-            let message = "the replicas differ, and nothing shows which host has the right blocks";
+            let message = "the replicas differ, and Evenkeel can't choose safely which host has the right blocks";
             return refuse(
                 ErrorCode::Refused,
                 message,
@@ -74,7 +77,7 @@ fn with_right_side(
             format!("the replicas are only compared. If they differ, name the host that has the right blocks: {ask}")
         }
     };
-    Ok((Verify { repair: false, repair_from, ..verify }, Some(note)))
+    Ok((Verify { repair: false, repair_from, disk: disk.or(verify.disk) }, Some(note)))
 }
 
 pub async fn verify_here(call: &Call, vm: Uuid, verify: Verify) -> Result<Done, ApiError> {

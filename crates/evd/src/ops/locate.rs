@@ -60,11 +60,10 @@ async fn record(member: Arc<Member>, server: MemberId, address: std::net::Socket
         let Some(known) = member.state().members.get(&server).filter(|known| known.peer != address).cloned() else {
             return;
         };
-        if member
-            .propose(Command::MemberUpdate { member: Box::new(PoolMember { peer: address, ..known }) })
-            .await
-            .is_ok()
-        {
+        // It can have moved again meanwhile.
+        let answers = member.peers.call(address, Some(server), PeerRequest::Standing, ANSWER_TIMEOUT).await.is_ok();
+        let update = Command::MemberUpdate { member: Box::new(PoolMember { peer: address, ..known }) };
+        if answers && member.propose(update).await.is_ok() {
             return;
         }
         tokio::time::sleep(RECORD_PAUSE).await;

@@ -49,7 +49,8 @@ const LEASE_MS: std::ops::RangeInclusive<u64> = 2_000..=30_000;
 /// Below, a busy host would count as dead; above, the connections of a Level 3 guest would not outlast a takeover.
 const DETECTION_MS: std::ops::RangeInclusive<u64> = 400..=10_000;
 /// When the pool master dies, no lease is renewed until it counts as dead and another one is elected. The leases must outlast that.
-const ELECTION_MS: u64 = 1_500;
+/// It takes this time and two detection times: the quorum server can win the first election, and a vote can be split.
+const ELECTION_MS: u64 = 1_200;
 
 /// Times that stay as they are are not checked.
 fn with_times(old: Settings, lease_ms: Option<u64>, detection_ms: Option<u64>) -> Result<Settings, ApiError> {
@@ -63,7 +64,7 @@ fn with_times(old: Settings, lease_ms: Option<u64>, detection_ms: Option<u64>) -
             return refuse(ErrorCode::Invalid, format!("a {what} of {ms} ms is out of range"), hint);
         }
     }
-    let needed_ms = detection_ms + ELECTION_MS;
+    let needed_ms = 2 * detection_ms + ELECTION_MS;
     if lease_ms < needed_ms {
         let text = format!(
             "with a detection time of {detection_ms} ms, a lease of {lease_ms} ms is too short: the death of the pool \

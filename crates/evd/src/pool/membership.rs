@@ -104,10 +104,10 @@ pub async fn watch(app: Arc<App>) -> anyhow::Result<()> {
 }
 
 /// Ends with the reason when the consensus has stopped and the system disk works. A daemon that could not start again would
-/// look like a dead host, although its VMs run.
+/// look like a dead host, although its VMs run. Without a quorum server it must look so: the other host continues only if this one is silent.
 async fn needs_restart(member: &Member) -> String {
     let reason = member.node.failed().await;
-    while !member.node.can_start_again() {
+    while !member.node.can_start_again() && !member.state().decides_by_isolation() {
         tokio::time::sleep(INTERVAL).await;
     }
     member.node.status().stopped.unwrap_or(reason)

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use ev_core::features::FeatureLevel;
 use ev_core::ids::HostId;
 use ev_core::pool::{Member as PoolMember, PoolState};
+use ev_core::troubles::PathFault;
 use ev_core::vm::Vm;
 use ev_wire::am::{AmConfig, MemberEndpoint, Times, Turns};
 
@@ -73,6 +74,9 @@ fn links(record: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
 /// The partner's addresses on paths that have an alert for both hosts.
 fn faulty_links(state: &PoolState, me: HostId, partner: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
     let paths = (1..).take(partner.private.len()).chain([0]);
-    let is_faulty = |path: u8| [me, partner.id].iter().all(|host| state.fault_of_path(*host, path).is_some());
+    // That fault is about the daemon's port. A VM finds out itself whether its own port works.
+    let concerns_vms = |fault| !matches!(fault, PathFault::NoConnection { .. });
+    let is_faulty =
+        |path: u8| [me, partner.id].iter().all(|host| state.fault_of_path(*host, path).is_some_and(concerns_vms));
     links(partner, vm).into_iter().zip(paths).filter(|(_, path)| is_faulty(*path)).map(|(address, _)| address).collect()
 }

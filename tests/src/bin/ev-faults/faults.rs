@@ -18,9 +18,11 @@ pub struct Fault {
     pub is_survived_alone: bool,
     /// It lasts for this long at least.
     pub lasts: Duration,
-    pub begin: fn(&Lab, &Sides) -> Result<(), LabError>,
-    pub end: fn(&Lab, &Sides) -> Result<(), LabError>,
+    pub begin: Act,
+    pub end: Act,
 }
+
+type Act = fn(&Lab, &Sides) -> Result<(), LabError>;
 
 /// The hosts of the guest when the fault begins.
 pub struct Sides {

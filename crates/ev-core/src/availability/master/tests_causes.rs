@@ -264,15 +264,15 @@ fn a_replica_that_the_active_host_can_not_open_is_an_alert_with_the_reason() {
 }
 
 #[test]
-fn the_right_side_of_a_repair_is_known_only_if_one_host_alone_has_unreadable_blocks() {
+fn the_right_side_of_a_repair_is_known_only_for_a_disk_with_unreadable_blocks_on_the_standby_alone() {
     let state = Site::new().state;
-    let (blocks, failed) = ("4 KiB of this host's replica could not be read", Trouble::LocalFailed.to_string());
+    let (blocks, failed) = ("disk 1: 4 KiB of this host's replica could not be read", Trouble::LocalFailed.to_string());
     for (of_h1, of_h2, right) in [
         ("", "", None),
-        (blocks, "", Some(H2)),
-        ("", blocks, Some(H1)),
+        (blocks, "", None),
+        ("", blocks, Some((1, H1))),
         (blocks, blocks, None),
-        (blocks, &failed, None),
+        (&failed, blocks, None),
     ] {
         let reports = [(H1, of_h1), (H2, of_h2)].map(|(host, trouble)| {
             (host, AmReport { troubles: vec![trouble.to_owned()], ..report(&state, 1, host, GuestState::Absent) })
