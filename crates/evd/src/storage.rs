@@ -53,6 +53,8 @@ pub enum Away {
     Other { folder: PathBuf, known: PathBuf },
     #[error("cannot use {}: {source}; check the storage and its file system", path.display())]
     Io { path: PathBuf, source: io::Error },
+    #[error("the storage at {} does not answer: check its drive (kernel log, smartctl)", folder.display())]
+    Hangs { folder: PathBuf },
 }
 
 /// The storage of this host.
@@ -105,6 +107,15 @@ impl Storage {
 
     fn known_file(&self) -> PathBuf {
         self.state_dir.join("storage.json")
+    }
+
+    /// Writes through to the drive, and changes no data. Blocks as long as the storage does.
+    ///
+    /// # Errors
+    /// The storage is away, or fails.
+    pub fn touch(&self) -> io::Result<()> {
+        let file = fs::File::open(self.identity_file())?;
+        file.set_modified(std::time::SystemTime::now()).and_then(|()| file.sync_all())
     }
 
     /// Looks whether the storage is there. A new one gets its identity. Blocks as long as the storage does.

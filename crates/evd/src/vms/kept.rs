@@ -27,10 +27,13 @@ use super::snapshot_sizes::Sizes;
 use crate::app::App;
 use crate::pool::member::Member;
 use crate::pool::reports::Kept;
+use crate::storage::Away;
 use crate::storage::Storage;
 
 /// How often the folders are looked at.
 const INTERVAL: Duration = Duration::from_secs(3);
+/// A storage hangs if one write takes this long.
+const HANGS_AFTER: Duration = Duration::from_secs(6);
 
 /// `found.json`.
 #[derive(Serialize, Deserialize)]
@@ -121,11 +124,28 @@ pub fn list_put_aside(vms: &Path) -> Vec<PutAside> {
     all
 }
 
+/// Returns when the storage has answered a write. If that takes long, [`App::kept`] says so meanwhile.
+async fn wait_for_storage(app: &Arc<App>) {
+    let own = Arc::clone(app);
+    // The next look finds a storage that fails.
+    let mut touched = tokio::task::spawn_blocking(move || drop(own.storage.touch()));
+    if tokio::time::timeout(HANGS_AFTER, &mut touched).await.is_err() {
+        let hangs = Away::Hangs { folder: app.config.state_dir.join("vms") };
+        app.kept.send_modify(|kept| kept.storage_away = Some(hangs.to_string()));
+        drop(touched.await);
+    }
+}
+
 /// Keeps [`App::kept`] up to date until the task is ended. One look at a time: storage can hang.
 pub async fn watch(app: Arc<App>, member: Arc<Member>) {
     let mut sizes = Sizes::default();
     loop {
         let deleted: Vec<VmId> = member.state().deleted.keys().copied().collect();
+        // Reads can come from the cache while the storage hangs. An Availability Manager that hangs with it reports nothing.
+        let is_in_doubt = member.state().vms_on(member.host).any(|vm| !vm.authority.holds_all_good(member.host));
+        if is_in_doubt {
+            wait_for_storage(&app).await;
+        }
         let own = Arc::clone(&app);
         let look = tokio::task::spawn_blocking(move || {
             let vms = own.config.state_dir.join("vms");

@@ -105,7 +105,7 @@ pub const FAULTS: &[Fault] = &[
     },
     Fault {
         name: "the disk of the active host answers nothing for 20 s",
-        alerts: &["vm-trouble"],
+        alerts: &["storage-away", "vm-trouble"],
         lasts: Duration::from_secs(20),
         begin: |lab, sides| lab.hang_disk(&sides.active, DiskKind::Storage),
         end: |lab, sides| lab.answer_disk(&sides.active, DiskKind::Storage),
@@ -113,7 +113,7 @@ pub const FAULTS: &[Fault] = &[
     },
     Fault {
         name: "the disk of the other host answers nothing for 20 s",
-        alerts: &["vm-trouble"],
+        alerts: &["storage-away", "vm-trouble"],
         lasts: Duration::from_secs(20),
         begin: |lab, sides| lab.hang_disk(&sides.other, DiskKind::Storage),
         end: |lab, sides| lab.answer_disk(&sides.other, DiskKind::Storage),

@@ -105,7 +105,12 @@ impl<'a> Guest<'a> {
     /// Waits until a host that is switched on shows the alert that names the cause.
     fn alert_of(&self, fault: &Fault, sides: &Sides) -> AlertView {
         let is_on = |host: &&String| self.lab.power(host).is_ok_and(|power| power == PowerState::On);
-        let names_it = |alert: &AlertView| alert.kind.as_deref().is_some_and(|kind| fault.alerts.contains(&kind));
+        let names_it = |alert: &AlertView| {
+            // This kind has many causes, and only those of drives are brought about here.
+            let is_named =
+                |kind| fault.alerts.contains(&kind) && (kind != "vm-trouble" || alert.title.contains("drive"));
+            alert.kind.as_deref().is_some_and(is_named)
+        };
         eventually("an alert that names the cause", LIMIT, || {
             let mut hosts = [&sides.other, &sides.active].into_iter().filter(is_on);
             hosts.find_map(|host| self.pool.causes(host).into_iter().find(names_it)).ok_or("there is none")
