@@ -53,7 +53,7 @@ pub enum About {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AnsweredBy {
     Master,
-    /// Without a master, the host that was asked: by what it knew last.
+    /// Without a master that can be reached, the host that was asked: by what it knew last.
     MasterIfAny,
     /// The host that was asked.
     Asked,

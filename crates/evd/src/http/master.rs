@@ -11,7 +11,9 @@ use super::answer::Instead;
 use super::web_pages::is_of_page;
 use super::{Door, auth};
 use crate::app::App;
+use crate::clock;
 use crate::errors::refuse;
+use crate::pool::heartbeats::SILENCE;
 use crate::pool::member::Member;
 use crate::remote;
 
@@ -30,6 +32,7 @@ pub async fn pass_on(app: &App, by: AnsweredBy, door: Door, request: Request) ->
         return Ok(request);
     }
     match (member.master_api(), by) {
+        (Some(_), AnsweredBy::MasterIfAny) if is_master_cut_off(&member) => Ok(request),
         (Some(address), _) => Err(ask_master(&member, address, door, request).await),
         // What is wrong has to be said just then.
         (None, AnsweredBy::MasterIfAny) => Ok(request),
@@ -39,6 +42,12 @@ pub async fn pass_on(app: &App, by: AnsweredBy, door: Door, request: Request) ->
             Ok(refuse(ErrorCode::NoMaster, message, hint)?)
         }
     }
+}
+
+/// Whether the pool master leads over a private link only. Its API is on the management network.
+fn is_master_cut_off(member: &Member) -> bool {
+    let heard = member.node.leader().and_then(|leader| member.ear.last().get(&(leader.member, 0)).copied());
+    heard.is_some_and(|at| clock::now().since(at) >= SILENCE)
 }
 
 async fn ask_master(member: &Member, address: SocketAddr, door: Door, request: Request) -> Instead {
