@@ -146,6 +146,19 @@ impl TestLab {
         self.plan().mount_point(self.plan().node(host).expect("a host of the lab"), DiskKind::Further).join(name)
     }
 
+    /// Cuts the power of a host. When it starts again, only an empty folder is in the place of this one. Returns where the files are.
+    ///
+    /// # Panics
+    /// If the host is off, or has no such folder.
+    pub fn kill_and_unmount(&self, host: &str, folder: &Path) -> PathBuf {
+        let away = folder.with_extension("away");
+        self.freeze(host).expect("the host is on");
+        std::fs::rename(folder, &away).and_then(|()| std::fs::create_dir(folder)).expect("a new folder");
+        std::fs::File::open(folder).and_then(|folder| folder.sync_all()).expect("the drive works");
+        self.kill(host).expect("the host is on");
+        away
+    }
+
     /// Runs a shell command on a machine.
     ///
     /// # Panics

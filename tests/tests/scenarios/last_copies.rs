@@ -37,8 +37,7 @@ fn a_vm_whose_drive_has_not_returned_keeps_the_other_host_when_its_protection_en
     pool.ok("h1", &["storage-add", "fast", "--path", &fast.display().to_string(), "--host", "h1"]);
     let vm = protected_vm(pool, &["--disk", "64M", "--storage", "fast"]);
     pool.ok("h1", &["pool-set", "--keep-deleted", "0"]);
-    lab.kill("h1").unwrap();
-    fs::rename(&fast, fast.with_extension("dead")).and_then(|()| fs::create_dir(&fast)).unwrap();
+    lab.kill_and_unmount("h1", &fast);
     lab.start("h1").unwrap();
     eventually("an alert that names the storage", LIMIT, || {
         let alerts = pool.ev("h1", &["alert-list"]).map_err(|failure| failure.to_string())?;

@@ -53,10 +53,8 @@ fn a_vm_on_a_device_and_a_storage_survives_takeovers_and_a_storage_that_is_away(
     protected.bring_back(&takeover);
 
     // At the start of the host its storage is not mounted: only the empty folder is there.
-    lab.kill("h2").expect("dies");
+    let away = lab.kill_and_unmount("h2", &fast);
     load.wait_for_more(50, LIMIT);
-    let away = fast.with_extension("away");
-    fs::rename(&fast, &away).and_then(|()| fs::create_dir(&fast)).expect("a new folder");
     lab.start("h2").expect("starts");
     eventually("an alert that names the storage", LIMIT, || {
         let alerts = pool.ev("h1", &["alert-list", "--output", "json"]).map_err(|failure| failure.to_string())?;
