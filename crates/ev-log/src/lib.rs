@@ -11,7 +11,6 @@ const LINES_MAX: usize = 4_096;
 
 /// Sends the log of this process to `out`. `RUST_LOG` replaces `default_filter`. When the result is dropped, waiting lines get
 /// about a second to be written.
-#[must_use]
 pub fn start(default_filter: &str, out: impl Write + Send + 'static) -> WorkerGuard {
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(default_filter));
     let (queue, guard) = NonBlockingBuilder::default().buffered_lines_limit(LINES_MAX).thread_name("log").finish(out);

@@ -38,7 +38,9 @@ impl AlertKind {
     pub fn title(&self, object: &str) -> String {
         let predicate = match self {
             Self::NetworkFaulty { network, fault, .. } => return format!("{network} {fault}"),
-            Self::NetworkSilent { network, .. } => return format!("{network} to {object} is down"),
+            Self::NetworkSilent { network, .. } => {
+                return format!("{network} is down between {object} and the pool master");
+            }
             Self::SystemDiskFails { fault, .. } => return format!("the system disk of {object} {fault}"),
             Self::DaemonSilent { .. } => return format!("the daemon of {object} does not answer"),
             Self::StorageAway { .. } => return format!("a storage of {object} can't be used"),
