@@ -23,6 +23,9 @@ const FAILURES_WORTH_AN_ALERT: u32 = 3;
 /// A network or a quorum server of which nothing was heard for so long is an alert; shorter gaps happen.
 const SILENCE: Duration = Duration::from_secs(3);
 
+/// A daemon that has crashed is back within this time. Its host is not called down for that.
+const DAEMON_RESTART: Duration = Duration::from_secs(2);
+
 /// A guest at level 3 whose memory no other host holds for so long is an alert; each start and takeover is followed by a shorter gap.
 const WITHOUT_MEMORY: Duration = Duration::from_secs(10);
 
@@ -170,6 +173,7 @@ impl Master {
         for (key, kind) in new {
             let wait = match kind {
                 AlertKind::LinkPortsBlocked { .. } => SILENCE * 2,
+                AlertKind::HostDown { .. } | AlertKind::DaemonSilent { .. } => DAEMON_RESTART,
                 // It has waited already.
                 AlertKind::MemoryNotHeld { .. } => continue,
                 _ if kind.lacking_vm().is_some() && !is_explained(key, kind) => CAUSE_FOUND,
