@@ -559,3 +559,13 @@ proptest! {
         prop_assert!(VMS.iter().all(|number| world.state.vm(*number).desired == Desired::Running));
     }
 }
+
+#[test]
+fn a_step_that_arrives_after_the_end_of_the_maintenance_shuts_no_vm_down() {
+    let mut world = World::new();
+    world.begin(Leaving { force: true, ..HOW }, FORCE);
+    world.end();
+    let change = MaintenanceChange::EndGuest { vm: vm_id(3), by_force: false };
+    world.state.must(Command::Maintenance { host: H1, change });
+    assert_eq!(world.state.vm(3).desired, Desired::Running);
+}

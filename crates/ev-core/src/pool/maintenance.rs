@@ -416,6 +416,10 @@ impl PoolState {
     /// What is asked of the guest of a VM that does not move. `None`: nothing, since the VM has left, or moves.
     pub(super) fn asked_at_end(&self, host: HostId, id: VmId, by_force: bool) -> Option<Desired> {
         self.vms.get(&id).filter(|vm| needs_host(vm, host))?;
+        // The step can arrive after the maintenance has ended. Nothing would start the VM again. Earlier releases take it all the same.
+        if self.takes_vms(host) && self.features >= FeatureLevel::CARRIED_VMS {
+            return None;
+        }
         match (self.maintenance.get(&host)?.vms.get(&id), by_force) {
             (Some(Exit::Moves { .. }), _) => None,
             (Some(Exit::Restarts { .. }), false) => Some(Desired::Reboot),
