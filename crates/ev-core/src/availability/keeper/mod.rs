@@ -460,6 +460,12 @@ impl Keeper {
 
     fn adopt_record(&mut self, record: Authority) {
         if record.generation > self.vm.authority.generation {
+            // The reboot was asked of the earlier guest. The new one would be shut down for good.
+            if record.power != self.vm.authority.power
+                && matches!(self.vm.desired, Desired::Reboot | Desired::ForceReboot)
+            {
+                self.vm.desired = Desired::Running;
+            }
             self.vm.authority = record;
             // No record changes while the disks go back to a snapshot.
             self.vm.reverting = None;
