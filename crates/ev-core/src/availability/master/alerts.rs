@@ -165,7 +165,11 @@ impl Master {
     /// The first alert must name the cause, which can take some seconds to be found. So an alert that says only what a VM lacks
     /// waits until another alert explains it, or until [`CAUSE_FOUND`] has passed.
     fn hold_back(&mut self, now: Instant, state: &PoolState, wanted: &mut BTreeMap<String, Alert>) {
-        let new = wanted.iter().filter(|(key, _)| !state.alerts.contains_key(*key));
+        // The troubles of a VM are numbered, so a lack can get the key of another trouble.
+        let is_lack = |alert: &Alert| alert.kind.as_ref().is_some_and(|kind| kind.lacking_vm().is_some());
+        let new = wanted
+            .iter()
+            .filter(|(key, alert)| state.alerts.get(*key).is_none_or(|old| is_lack(alert) && !is_lack(old)));
         let new: Vec<_> = new.filter_map(|(key, alert)| Some((key, alert.kind.as_ref()?))).collect();
         let causes = (!new.is_empty()).then(|| Causes::of(state, &state.alerts));
         let is_explained = |key, kind| causes.as_ref().is_some_and(|causes| causes.cause_of(key, kind).is_some());

@@ -288,3 +288,13 @@ fn a_host_that_runs_on_two_machines_is_an_alert() {
     site.pass(1);
     assert_eq!(site.titles(), ["h1 runs on two machines"]);
 }
+
+#[test]
+fn a_lack_that_takes_the_place_of_another_trouble_waits_for_its_cause_too() {
+    let mut site = Site::new();
+    site.report(H2, EMULATED);
+    site.pass(2);
+    site.report(H2, PARTNER_SILENT);
+    site.pass(2);
+    assert_eq!(site.told(), []);
+}

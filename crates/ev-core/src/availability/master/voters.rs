@@ -19,7 +19,7 @@ const TRIPS: usize = 5;
 /// A voter may confirm nothing for this time, because it catches up after its start.
 const UNCONFIRMED: Duration = Duration::from_secs(5);
 
-/// What is known of a member that answers.
+/// The last answers of a member.
 #[derive(Debug)]
 pub(super) struct Tried {
     last: Answered,
