@@ -496,7 +496,13 @@ async fn a_running_guest_gets_a_disk_and_a_nic_and_can_not_lose_those_on_its_roo
         assert_eq!(slots(&guest).await.1, [0x02, 0x12].into());
         let devices = guest.devices().await.unwrap();
         assert!(devices.contains("virtio-disk-1") && devices.contains("virtio-nic-1"), "{devices:?}");
-        UnixStream::connect(folders.paths.nic(1)).await.expect("the new NIC has its socket");
+        // QEMU opens the socket on a thread of its own, after it has answered.
+        let connected = async {
+            while UnixStream::connect(folders.paths.nic(1)).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(patience(), connected).await.expect("the new NIC has its socket");
 
         let on_root = Pluggable::Disk(folders.disk(0, Bus::Root));
         let refused = guest.unplug(&spec, &on_root).await.unwrap_err();
