@@ -124,8 +124,8 @@ enum Step {
     Stop(MemberId),
     Start(MemberId),
     StandForElection(MemberId),
-    /// Of a quorum server that is up to date. Nobody else stops or starts within a minute of it: nothing on any disk could tell that case
-    /// from a power failure.
+    /// Of a quorum server that is up to date, and that a host hears. Nobody else stops or starts within a minute of it: nothing on any
+    /// disk could tell that case from a power failure.
     BackUp,
     Restore,
 }
@@ -142,8 +142,10 @@ impl Group {
         self.voters.iter().filter(|(_, voter)| voter.is_up).map(|(id, _)| *id).collect()
     }
 
-    /// The leader sends its log to all that are up.
+    /// The leader sends its log to all that are up. A member asks the others for pulses as soon as it runs, and then every few
+    /// seconds. Nobody stops within these seconds: ADR 15 names that limit.
     fn replicate(&mut self) {
+        self.tell_pulses();
         let up = self.up();
         let Some(leader) = self.leader.filter(|_| up.len() >= 2) else { return };
         let log = self.voters[&leader].log.clone();
@@ -155,20 +157,25 @@ impl Group {
         }
     }
 
+    /// All that are up tell each other the pulses that they remember.
+    fn tell_pulses(&mut self) {
+        let up = self.up();
+        let told: Vec<Heard> = up.iter().map(|id| self.voters[id].pulses.told()).collect();
+        for (id, heard) in up.iter().flat_map(|id| told.iter().map(move |heard| (id, heard))) {
+            self.voters.get_mut(id).unwrap().pulses.hear(heard);
+        }
+    }
+
     fn wait(&mut self) {
         for _ in 0..2 {
             self.replicate();
-            let up = self.up();
-            for id in &up {
-                let pulses = &mut self.voters.get_mut(id).unwrap().pulses;
+            for id in self.up() {
+                let pulses = &mut self.voters.get_mut(&id).unwrap().pulses;
                 if let Some(record) = pulses.to_save(true) {
                     pulses.saved(record);
                 }
             }
-            let told: Vec<Heard> = up.iter().map(|id| self.voters[id].pulses.told()).collect();
-            for (id, heard) in up.iter().flat_map(|id| told.iter().map(move |heard| (id, heard))) {
-                self.voters.get_mut(id).unwrap().pulses.hear(heard);
-            }
+            self.tell_pulses();
         }
     }
 
@@ -223,7 +230,8 @@ impl Group {
             Step::BackUp => {
                 self.wait();
                 let quorum_server = self.voters[&Q].clone();
-                if quorum_server.is_up && quorum_server.pulses.certainty() == Certainty::Sure {
+                let is_heard = quorum_server.is_up && self.up().len() >= 2;
+                if is_heard && quorum_server.pulses.certainty() == Certainty::Sure {
                     self.backup = Some(quorum_server);
                 }
                 self.wait();
@@ -283,4 +291,16 @@ fn the_quorum_server_of_yesterday_elects_nobody_until_the_other_host_is_back() {
     [Step::Start(A), Step::StandForElection(A), Step::Wait].into_iter().for_each(|step| group.step(step));
     assert_eq!(group.elections, 2);
     assert_eq!(group.voters[&Q].pulses.certainty(), Certainty::Sure);
+}
+
+#[test]
+fn a_quorum_server_that_is_restored_twice_does_not_use_a_pulse_again_that_a_stale_host_remembers() {
+    let mut group = Group::new(true);
+    let first_restore = [Step::StandForElection(A), Step::BackUp, Step::Restore];
+    let new_master = [Step::Stop(A), Step::Start(A), Step::StandForElection(A)];
+    let day = [Step::Stop(B), Step::BackUp, Step::Write, Step::Stop(A)];
+    let return_of_the_stale_host = [Step::Start(B), Step::Restore, Step::StandForElection(B)];
+    let steps = first_restore.into_iter().chain(new_master).chain(day).chain(return_of_the_stale_host);
+    steps.for_each(|step| group.step(step));
+    assert_eq!(group.elections, 2);
 }
