@@ -15,7 +15,7 @@ use crate::authority::{Origin, Power};
 use crate::ids::{DiskId, Generation, HostId};
 use crate::pool::{AlertKind, Job, JobKind, PoolState, needs_host};
 use crate::report::{AmReport, Comparison, GuestState, Level3State, MemoryProgress};
-use crate::vm::{Desired, Vm};
+use crate::vm::{Desired, Level, Vm};
 
 /// If no report shows the work of a job after this time, the work was interrupted.
 const SIGN_WITHIN_MS: u64 = 20_000;
@@ -221,6 +221,14 @@ fn disks_copied(active: Option<&AmReport>) -> Progress {
     progress
 }
 
+fn why_not_compared(vm: &Vm) -> String {
+    if vm.level == Level::System && vm.authority.power != Power::Off {
+        let cure = format!("ev vm-protect {} --level 2", vm.name);
+        return format!("at Level 3 the replicas always differ a little, so compare them at Level 2: {cure}");
+    }
+    "it stopped before the end: ev vm-sync shows whether the replicas are in sync".to_owned()
+}
+
 fn compared(
     vm: &Vm,
     disks: &BTreeMap<DiskId, BTreeSet<u64>>,
@@ -243,9 +251,7 @@ fn compared(
                 progress.done_bytes += compared_bytes;
             }
             Some(told) if told.ended_unix_ms.is_some_and(is_new) && !told.complete => {
-                return Look::Failed(
-                    "it stopped before the end: ev vm-sync shows whether the replicas are in sync".to_owned(),
-                );
+                return Look::Failed(why_not_compared(vm));
             }
             Some(told) if told.ended_unix_ms.is_some_and(is_new) => {
                 (different, repaired) = (different + told.different_bytes, repaired + told.repaired_bytes);
@@ -279,7 +285,6 @@ mod tests {
     use crate::pool::fixtures::{H1, H2, disk_id, memory_held, place, pool, protected, upgraded, vm_id};
     use crate::pool::{Command, Outcome};
     use crate::report::{CopyProgress, DiskReport, Level3Report, ReplicaState};
-    use crate::vm::Level;
 
     fn begin(state: &mut PoolState, kind: JobKind, command: Option<Command>) -> u64 {
         let command = Command::Job { vm: vm_id(1), kind, begin: command.map(Box::new) };
@@ -427,5 +432,9 @@ mod tests {
             matches!(look_at(&state, job, &[], 30_000), Look::UnderWay(_)),
             "the host may still compare while no report arrives"
         );
+        state.start(1, H1, true);
+        state.must(place(1, Level::System, &[H1, H2]));
+        let stopped = look_at(&state, job, &[&with(Some(900), false, 0)], 0);
+        assert!(matches!(&stopped, Look::Failed(why) if why.ends_with("--level 2")), "{stopped:?}");
     }
 }

@@ -195,6 +195,10 @@ fn check_file(path: &Path, counts: &RangeInclusive<u64>) -> u64 {
 /// Both replicas of each protected VM have the same bytes.
 pub fn compare_replicas(site: &Site<'_>) {
     for guest in site.guests.iter().filter(|guest| site.vm(guest.name).level > 0) {
+        // At Level 3 the standby's replica waits for the next checkpoint, so the two can't be compared.
+        if site.vm(guest.name).level == 3 {
+            site.pool.ok("h1", &["vm-protect", guest.name, "--level", "2", "--wait"]);
+        }
         site.pool.compare("h1", guest.name, &[]).unwrap_or_else(|failure| panic!("{failure}"));
     }
 }

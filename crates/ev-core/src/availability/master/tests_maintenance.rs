@@ -89,5 +89,5 @@ fn a_host_that_is_out_of_service_is_one_alert_until_its_reboot_takes_too_long() 
     state.must(Command::Maintenance { host: H1, change: MaintenanceChange::Gone });
     state.must(state.change(1, AuthorityChange::StandbyLost { host: H1 }));
     assert_eq!(alerts(&state, 2_000), [format!("host-out/{H1}")], "its VM has no redundancy, which is no news");
-    assert!(alerts(&state, 20 * 60_000).contains(&format!("host-down/{H1}")));
+    assert_eq!(alerts(&state, 20 * 60_000), [format!("host-down/{H1}")]);
 }
