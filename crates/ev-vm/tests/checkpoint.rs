@@ -223,6 +223,34 @@ async fn a_disk_that_does_not_answer_delays_the_checkpoint_and_loses_no_page() {
     }
 }
 
+/// The session ends when a pause fails, and QEMU may then still wait for its disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guest_that_stops_only_after_the_capture_has_ended_continues() {
+    for (qemu, machine) in machines() {
+        let folders = Folders::new();
+        let disk = DiskServer::start(&folders.boot_disk(), &folders.paths.nbd(0)).await;
+        let mut spec = folders.spec(machine);
+        spec.memory = tracked(spec.memory_mib);
+        let (guest, mut serial) = heard(&qemu, spec, "READY\n").await;
+        let mut capture = Capture::start(&guest, THREADS).unwrap();
+
+        disk.freeze();
+        serial.send("r").await;
+        let late = loop {
+            if let Err(error) = capture.brake(Duration::ZERO).await {
+                break error;
+            }
+        };
+        assert!(is_late(&late), "{late:?}");
+        drop(capture);
+        // Time for QEMU to notice a closed connection.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        disk.thaw();
+        serial.expect("a").await;
+        Capture::start(&guest, THREADS).unwrap().brake(Duration::ZERO).await.unwrap();
+    }
+}
+
 /// With a pass right before, the pause looks for nothing if the guest rested meanwhile, and finds all if it did not.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guest_that_rests_is_not_looked_through_in_the_pause_and_no_page_is_missed() {

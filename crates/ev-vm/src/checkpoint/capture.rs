@@ -287,4 +287,7 @@ fn serve(mut checkpointer: Checkpointer, requests: &Receiver<Request>) {
             checkpointer.lost();
         }
     }
+    if let Some(cont) = checkpointer.end() {
+        cont.wait();
+    }
 }

@@ -13,7 +13,7 @@ use super::capture::{
 };
 use super::saving::Saving;
 use super::stream::{DEVICE_STATE_BYTES_MAX, StateError, check_state};
-use crate::qmp::{Awaited, DirectQmp, EventKind, QmpError, READ_TIME, run_state};
+use crate::qmp::{Awaited, CommandId, DirectQmp, EventKind, QmpError, READ_TIME, run_state};
 use crate::ram::{FaultCount, Found, PartlyDone, PassError, PassReport, RamTracker, Writes};
 
 /// So long written pages are looked for before QEMU saves its devices, while all of it sleeps; the rest of a large memory is looked
@@ -40,6 +40,28 @@ pub(super) struct Checkpointer {
     around: Option<Box<dyn AroundPause>>,
     /// A test compares the guest's memory with the standby's: see [`Step::ActiveLeavesGuestStopped`].
     stays_stopped: bool,
+    /// QEMU has not answered the last `cont` in time.
+    is_cont_late: bool,
+}
+
+/// A connection on which QEMU still has to carry out a `cont`. QEMU forgets the queued commands of a connection that is closed, so the
+/// guest would stay stopped.
+#[derive(Debug)]
+pub(super) struct LateCont {
+    qmp: DirectQmp,
+}
+
+impl LateCont {
+    /// Blocks until QEMU has carried it out, or has ended. QEMU answers in order, so the answer to a later command shows that.
+    pub(super) fn wait(mut self) {
+        let command = "query-status";
+        let Ok(id) = self.qmp.write(command, &Value::Null) else { return };
+        while matches!(self.qmp.answer(awaited_from_now(id, command), |_| {}), Err(QmpError::TimedOut { .. })) {}
+    }
+}
+
+fn awaited_from_now(id: CommandId, command: &'static str) -> Awaited {
+    Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline: Instant::now() + PAUSE_TIME_MAX }
 }
 
 /// What a pause found, beside what it put into the buffer.
@@ -72,7 +94,21 @@ impl Checkpointer {
             before_pass: None,
             around: None,
             stays_stopped: false,
+            is_cont_late: false,
         })
+    }
+
+    /// Releases all that a later capture needs, except a connection that must stay open.
+    pub(super) fn end(self) -> Option<LateCont> {
+        self.is_cont_late.then_some(LateCont { qmp: self.qmp })
+    }
+
+    /// Completes a `cont` that is written but for its last byte, and waits for the answer.
+    fn resume(&mut self, cont: CommandId) -> Result<(), QmpError> {
+        self.qmp.finish("cont")?;
+        let running = self.qmp.answer(awaited_from_now(cont, "cont"), |_| {});
+        self.is_cont_late = matches!(running, Err(QmpError::TimedOut { .. }));
+        running.map(drop)
     }
 
     pub(super) fn set_around(&mut self, around: Box<dyn AroundPause>) {
@@ -153,18 +189,16 @@ impl Checkpointer {
         std::thread::sleep(READ_TIME);
         self.qmp.finish("stop")?;
         self.stopping();
-        let awaited =
-            |id, command| Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline: Instant::now() + PAUSE_TIME_MAX };
         let mut heard_stop = false;
-        let stopped = self.qmp.answer(awaited(stop, "stop"), |event| heard_stop |= event.kind == EventKind::Stop);
+        let stopped =
+            self.qmp.answer(awaited_from_now(stop, "stop"), |event| heard_stop |= event.kind == EventKind::Stop);
         if stopped.is_ok() && !heard_stop {
             return Err(self.not_running()?);
         }
         let done = stopped.map_err(CaptureError::from).and_then(|_| work(self));
         // In any case: also a `stop` that was not answered will be carried out, and this after it.
         let cont = self.qmp.write_most("cont", &Value::Null)?;
-        self.qmp.finish("cont")?;
-        let running = self.qmp.answer(awaited(cont, "cont"), |_| {});
+        let running = self.resume(cont);
         let done = done?;
         running?;
         Ok(done)
@@ -225,8 +259,7 @@ impl Checkpointer {
             other => other,
         };
         // In any case: also a `stop` that was not answered will be carried out, and this after it.
-        self.qmp.finish("cont")?;
-        let running = self.qmp.answer(awaited(cont, "cont", Instant::now() + PAUSE_TIME_MAX), |_| {});
+        let running = self.resume(cont);
         let taken = taken?;
         running?;
         let stood_still = start.elapsed();

@@ -109,7 +109,7 @@ impl DirectQmp {
     }
 
     /// Writes a command, all of it.
-    fn write(&mut self, command: &'static str, arguments: &Value) -> Result<CommandId, QmpError> {
+    pub(crate) fn write(&mut self, command: &'static str, arguments: &Value) -> Result<CommandId, QmpError> {
         let id = self.number();
         self.put(&command_line(id.0, command, arguments), command)?;
         Ok(id)
