@@ -32,7 +32,6 @@ use crate::machine::{Machine, Views};
 use crate::network::Network;
 use crate::pulse::{self, PulseKeeper};
 use crate::quorum_leads::Incoming;
-use crate::reserve;
 use crate::silent::Silent;
 use crate::store::{self, OpenError};
 use crate::support;
@@ -282,7 +281,7 @@ impl PoolNode {
         self.spawn(pulse::run(self.downgrade(), times.pulse));
         match self.shared.me.role {
             Role::Host => {
-                self.spawn(reserve::keep(database));
+                writer.keep_reserve(database);
                 self.spawn(histories::compare(self.downgrade()));
             }
             Role::Quorum => self.spawn(kept::have_signed(self.downgrade(), writer)),

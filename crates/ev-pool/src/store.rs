@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use ev_core::pulse::PulseRecord;
@@ -13,6 +14,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::kept::SnapshotSignature;
 use crate::pulse::Found;
+use crate::reserve::Reserve;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 
 /// Version of the file's format. History: 1 (2026) entries, vote and snapshot as JSON.
@@ -136,9 +138,16 @@ pub(crate) struct Writer {
     queue: mpsc::Sender<Write>,
     /// The first error that writing has given.
     pub failure: watch::Receiver<Option<String>>,
+    /// The path of the database, once it must keep a [`Reserve`].
+    reserves: Arc<OnceLock<PathBuf>>,
 }
 
 impl Writer {
+    /// From the next write on, the database keeps room behind its end.
+    pub(crate) fn keep_reserve(&self, database: PathBuf) {
+        self.reserves.get_or_init(|| database);
+    }
+
     /// Queue an operation.
     pub(crate) async fn send(&self, write: Write) -> io::Result<()> {
         self.queue.send(write).await.map_err(|_| stopped())
@@ -188,11 +197,13 @@ pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
     let contents = read_all(&db, path)?;
     let (queue, operations) = mpsc::channel(QUEUE_MAX);
     let (failed, failure) = watch::channel(None);
+    let reserves = Arc::new(OnceLock::new());
+    let of_thread = Arc::clone(&reserves);
     let thread = std::thread::Builder::new()
         .name("pool-writer".to_owned())
-        .spawn(move || write_loop(&db, operations, &failed))
+        .spawn(move || write_loop(&db, operations, &failed, &of_thread))
         .map_err(OpenError::Thread)?;
-    Ok((contents, Writer { queue, failure }, thread))
+    Ok((contents, Writer { queue, failure, reserves }, thread))
 }
 
 /// Puts a snapshot in the place of the whole log and of the one before, in one step. Nobody else may have the file open.
@@ -272,7 +283,13 @@ fn parse<T: DeserializeOwned>(bytes: Option<Vec<u8>>) -> Result<Option<T>, serde
     bytes.map(|bytes| serde_json::from_slice(&bytes)).transpose()
 }
 
-fn write_loop(db: &Database, mut queue: mpsc::Receiver<Write>, failed: &watch::Sender<Option<String>>) {
+fn write_loop(
+    db: &Database,
+    mut queue: mpsc::Receiver<Write>,
+    failed: &watch::Sender<Option<String>>,
+    reserves: &OnceLock<PathBuf>,
+) {
+    let mut reserve = None;
     while let Some(first) = queue.blocking_recv() {
         let mut batch = vec![first];
         while let Some(next) = (batch.len() < BATCH_MAX).then(|| queue.try_recv().ok()).flatten() {
@@ -284,6 +301,8 @@ fn write_loop(db: &Database, mut queue: mpsc::Receiver<Write>, failed: &watch::S
             failed.send_replace(Some(error.clone()));
         }
         batch.into_iter().for_each(|write| write.finish(result.clone()));
+        reserve = reserve.or_else(|| Reserve::of(reserves.get()?).ok());
+        reserve.iter_mut().for_each(Reserve::keep);
     }
 }
 
