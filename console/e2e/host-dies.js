@@ -25,6 +25,11 @@ await page.getByText("Running on h2").waitFor(within(15));
 console.log(`the page says that the VM continues on the other host after ${Date.now() - start} ms`);
 await page.getByText("Less protected than promised").waitFor(within(10));
 
+// The alert names the host, and leads to it.
+const alert = page.getByRole("listitem").filter({ has: page.getByText("h1 is down", { exact: true }) });
+await alert.getByRole("link", { name: "Look at h1" }).waitFor(within(20));
+assert.deepEqual(await findingsInState(page, "a host is down"), []);
+
 // Nobody is left who could answer.
 start = Date.now();
 await lab("freeze h2");

@@ -139,6 +139,21 @@ async fn an_alert_and_its_end_reach_a_webhook_whose_server_fails_at_first() {
     assert!(tested[0].arrived && tested[0].answer == "200 OK: kept", "{tested:?}");
 }
 
+#[tokio::test]
+async fn a_message_that_is_refused_three_times_arrives_as_a_summary() {
+    let (a, b) = (Host::start(1), Host::start(2));
+    a.create_pool().await;
+    let folder = tempfile::tempdir().unwrap();
+    let _server = Server::of_hooks(folder.path(), "0").await;
+    let way = Way::Webhook(Webhook { url: format!("http://{}/small", place()), authority: None, proxy: None });
+    let how = ReceiverSet { way, password: Some(HOOK_SECRET.to_owned()), least: None };
+    a.local().ask(SetReceiver { name: "chat".to_owned(), how }).await.unwrap();
+    b.join(&a.token().await).await.unwrap();
+    message_with(folder.path(), "evenkeel.summary").await;
+    let is_summary: Vec<bool> = messages(folder.path()).iter().map(|text| text.contains("evenkeel.summary")).collect();
+    assert_eq!(is_summary[..4], [false, false, false, true]);
+}
+
 /// Place of the pool master among the hosts. It is not the host that was killed.
 async fn pool_master(hosts: &[Host], killed: Option<usize>) -> usize {
     let asked = &hosts[killed.map_or(0, |killed| (killed + 1) % hosts.len())];

@@ -150,6 +150,15 @@ fn a_replica_that_rots_is_found_on_demand_and_in_the_background_and_repaired_fro
     rot(other, 200);
     let failure = compare(&[]).expect_err("they differ");
     assert!(failure.message.contains("the replicas differ"), "{failure}");
+    let failure = eventually("the pool to know the difference", LIMIT, || {
+        compare(&["--repair"]).err().filter(|failure| failure.message.contains("can't choose")).ok_or("no refusal")
+    });
+    assert!(failure.message.contains("--repair-from HOST"), "{failure}");
+    assert_eq!(
+        (first_byte(&active, 200), first_byte(other, 200)),
+        (0, 0x5a),
+        "both drives seem sound, so no side is chosen"
+    );
     let repaired = compare(&["--repair-from", &active]).expect("they are made alike");
     assert!(repaired.contains(&format!("replaced by those of {active}")), "{repaired}");
     let alike = compare(&[]).expect("they are alike");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ev_api::event::AlertView;
 use ev_api::pool::{JoinToken, PoolView};
 use ev_api::vm::PowerState;
-use ev_lab::{Direction, Network};
+use ev_lab::{Direction, DiskKind, Network};
 use ev_tests::{Load, Pool, Protected, TestLab, TinyImage, eventually};
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -79,6 +79,24 @@ fn of_two_hosts_that_lose_each_other_the_one_that_reaches_the_address_continues(
     protected.assert_nothing_lost(load);
     protected.one_guest_process();
     protected.assert_owner_moved(1..=1);
+}
+
+/// The sound host may continue alone only if the other one is silent. A daemon that waits for its disk would stop both.
+#[test]
+fn a_guest_continues_when_the_system_disk_of_the_other_host_fails() {
+    let lab = TestLab::up(2, 1);
+    let (protected, load) = protected(&lab);
+    let active = protected.in_sync("h1").active.expect("it runs");
+    let (other, boot_id) = (protected.other_than(&active), protected.boot_id());
+    lab.fail_disk(&other, DiskKind::System).expect("fails");
+    eventually("the sound host to change the pool alone", LIMIT, || {
+        protected.pool.ev(&active, &["pool-set", "--scrub-interval", "0"])
+    });
+    // Longer than a lease.
+    std::thread::sleep(Duration::from_secs(15));
+    load.wait_for_more(50, LIMIT);
+    protected.assert_nothing_lost(load);
+    assert_eq!(protected.boot_id(), boot_id, "the guest ran on");
 }
 
 #[test]
