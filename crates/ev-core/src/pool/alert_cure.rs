@@ -26,7 +26,6 @@ const SILENT_NETWORK_ACTION: &str =
     "check this network's cables, switches and addresses (ev host-list shows the silent paths)";
 const STOPPED_ACTION: &str = "do what the message says. Until then, this host shows an old state of the pool";
 const TOKEN_ACTION: &str = "make a new token (ev token-create), and give it to the programs that use this one";
-const AWAY_ACTION: &str = "do what the message says. ev vm-list shows which VMs run without redundancy, or not at all";
 const STUCK_ACTION: &str = "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
     automatically";
 const REACH_ACTION: &str = "start that host again. Only if it is lost for good, restore an older state, without the newest \
@@ -81,7 +80,7 @@ impl AlertKind {
             Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
             Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
             Self::KvmTrialFails { .. } => KVM_ACTION.into(),
-            Self::StorageAway { .. } => AWAY_ACTION.into(),
+            Self::StorageAway { .. } => away_action(object),
             Self::StorageLow { snapshots, .. } => storage_action(snapshots),
             Self::DisksPutAside { host_name, folder, .. } => format!(
                 "to use them, make a VM of them on {host_name}: ev vm-import NAME {folder}/disk-0.raw. \
@@ -190,6 +189,10 @@ fn trouble_action(about: About, host: &str, vm: &str) -> String {
         About::Nic => format!("check the networks of {host} (ev network-list)"),
         About::Other => format!("do on {host} what the message says"),
     }
+}
+
+fn away_action(host: &str) -> String {
+    format!("check that the drive of this storage works (kernel log, smartctl), and that {host} has mounted it")
 }
 
 fn uplink_action(uplink: &str, is_carried: bool, host: &str) -> String {
