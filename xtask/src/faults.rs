@@ -15,7 +15,7 @@ use crate::{ci, guests, setup, speed};
 pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
     setup::run()?;
     guests::make()?;
-    let programs = ci::build_release(&["ev-faults"])?;
+    let programs = ci::build_debug(&["ev-faults"])?;
     let slowness = speed::slowness()?;
     let (mut rows, mut status) = (Vec::new(), None);
     step("bringing faults about, one after the other", 2_400, || {

@@ -30,7 +30,7 @@ fn main() {
     }
 }
 
-/// All faults in one lab. After one that was not survived the others get a new lab.
+/// All faults in one lab. After one that was not survived, or when the guest's disk fills up, the others get a new lab.
 fn try_at(level: u8, faults: &[&Fault]) -> usize {
     let mut faults = faults.iter().peekable();
     let mut failed = 0;
@@ -47,7 +47,7 @@ fn try_at(level: u8, faults: &[&Fault]) -> usize {
             let row = row.unwrap_or_else(|_| Row::not_survived(fault.name, level));
             failed += usize::from(!row.ok);
             println!("{}", serde_json::to_string(&row).expect("text and numbers"));
-            if is_lost {
+            if is_lost || !guest.has_room() {
                 break;
             }
         }

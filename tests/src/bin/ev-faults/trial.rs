@@ -15,6 +15,8 @@ use crate::faults::{Fault, QUORUM_SERVER, Sides};
 const LIMIT: Duration = Duration::from_secs(180);
 /// Writes that must be acknowledged before the fault, during it, and after it.
 const WRITES: u64 = 20;
+/// The guest's disk has room for three times as many writes. The rest is for the next fault.
+const WRITES_BEFORE_FAULT_MAX: u64 = 16_384;
 const VM: &str = "tiny";
 
 /// A row of the table.
@@ -68,6 +70,11 @@ pub struct Guest<'a> {
 impl<'a> Guest<'a> {
     pub fn new(lab: &'a TestLab, pool: Pool<'a>, level: u8, load: Load) -> Self {
         Self { lab, pool, level, seen: load.stop() }
+    }
+
+    /// Whether the guest's disk can take the writes of one more fault.
+    pub fn has_room(&self) -> bool {
+        self.seen.acknowledged <= WRITES_BEFORE_FAULT_MAX
     }
 
     /// # Panics
