@@ -89,7 +89,7 @@ fn commands_that_follow_the_pool_or_a_job_continue_when_the_pool_master_dies() {
     stats.wait_for("protected");
 
     lab.kill("h1").expect("it runs");
-    events.wait_for("h1 is down");
+    events.wait_for("the host is down");
     top.wait_for("h1 is down");
     stats.wait_for("simplex");
     pool.ok("h2", &["vm-force-off", "till", "--wait"]);
