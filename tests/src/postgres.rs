@@ -71,10 +71,10 @@ impl Postgres {
         Ok(self.client.batch_execute("CHECKPOINT")?)
     }
 
-    /// Makes the agent in the guest hang for ten seconds the next time it must bring the file systems to rest. A script
+    /// Makes the agent in the guest hang for so long the next time it must bring the file systems to rest. A script
     /// in the guest (`xtask/src/guests/debian.rs`) looks for this file.
-    pub fn hang_agent(&mut self) -> Result<(), ClientError> {
-        Ok(self.client.batch_execute("COPY (SELECT 1) TO '/tmp/agent-hangs'")?)
+    pub fn hang_agent(&mut self, seconds: u32) -> Result<(), ClientError> {
+        Ok(self.client.batch_execute(&format!("COPY (SELECT {seconds}) TO '/tmp/agent-hangs'"))?)
     }
 
     /// Whether the agent has begun to hang after [`Self::hang_agent`]. The script removes the file then.

@@ -12,6 +12,10 @@ const BOOT_LIMIT: Duration = Duration::from_secs(180);
 /// Longest time until the agent answers, and until the database continues. While the test waits for the agent, it takes
 /// a snapshot every two seconds. A VM can have 64 snapshots.
 const LIMIT: Duration = Duration::from_secs(50);
+/// A snapshot waits for an agent that takes this many seconds, as that of a busy Windows can.
+const SLOW_S: u32 = 10;
+/// A snapshot waits for 65 seconds at most.
+const TOO_SLOW_S: u32 = 72;
 
 fn take(pool: Pool<'_>, name: &str) -> SnapshotView {
     pool.ok("h1", &["vm-snapshot", "db01", "--name", name, "--wait"]);
@@ -45,7 +49,19 @@ fn a_snapshot_has_file_systems_at_rest_and_is_taken_all_the_same_if_the_agent_ha
     assert!(shows_rest(&snapshot), "{snapshot:?}");
     load.wait_for_more(50, LIMIT);
 
-    in_client(&lab, || eventually("the database to answer", LIMIT, || Postgres::connect()?.hang_agent()));
+    pool.ok("h1", &["vm-snapshot", "db01", "--name", "left-alone", "--no-freeze", "--wait"]);
+    let snapshot =
+        snapshots(pool, "db01").pop().filter(|snapshot| snapshot.name == "left-alone").expect("it is the newest");
+    assert!(snapshot.not_quiesced.is_some() && !shows_rest(&snapshot), "{snapshot:?}");
+
+    let hang = |seconds| {
+        in_client(&lab, || eventually("the database to answer", LIMIT, || Postgres::connect()?.hang_agent(seconds)));
+    };
+    hang(SLOW_S);
+    let snapshot = take(pool, "agent-is-slow");
+    assert!(snapshot.not_quiesced.is_none() && shows_rest(&snapshot), "{snapshot:?}");
+
+    hang(TOO_SLOW_S);
     let snapshot = take(pool, "agent-hangs");
     let why = snapshot.not_quiesced.as_deref().unwrap_or_default();
     assert!(why.contains("did not finish guest-fsfreeze-freeze"), "{snapshot:?}");
@@ -57,7 +73,7 @@ fn a_snapshot_has_file_systems_at_rest_and_is_taken_all_the_same_if_the_agent_ha
 
     // The Availability Manager dies before the file systems are at rest. The next one must let them continue.
     let mut database = in_client(&lab, || eventually("the database to answer", LIMIT, Postgres::connect));
-    in_client(&lab, || database.hang_agent()).expect("the database answers");
+    in_client(&lab, || database.hang_agent(SLOW_S)).expect("the database answers");
     pool.ok("h1", &["vm-snapshot", "db01", "--name", "manager-dies"]);
     in_client(&lab, || {
         eventually("the agent to hang", LIMIT, || match database.agent_hangs() {

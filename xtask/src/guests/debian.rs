@@ -23,7 +23,7 @@ pub const PASSWORD: &str = "evenkeel";
 /// Virtual size of the disk.
 const DISK_BYTES: u64 = 3 << 30;
 /// Raise when the recipe changes, so that cached images are rebuilt.
-pub const RECIPE_VERSION: u32 = 10;
+pub const RECIPE_VERSION: u32 = 11;
 
 const PACKAGES: &str = "systemd-sysv,dbus,udev,linux-image-cloud-amd64,initramfs-tools,postgresql-15,qemu-guest-agent,\
                         iproute2,kmod,zstd";
@@ -54,9 +54,9 @@ const COUNTER_UNIT: &str = "[Unit]\nDescription=Counter\nConditionPathExists=/de
      ExecStart=/usr/bin/ev-guest-tiny /dev/vdb /dev/vdc /dev/vdd /dev/vde\n\n[Install]\nWantedBy=multi-user.target\n";
 
 /// The guest agent runs this before it brings the file systems to rest, and waits for its end. The file is there if a
-/// scenario wants the agent to hang (`tests/src/postgres.rs`).
-const AGENT_HOOK: &str = "#!/bin/sh\n[ \"$1\" = freeze ] && [ -e /tmp/agent-hangs ] || exit 0\nrm /tmp/agent-hangs\n\
-                          sleep 10\n";
+/// scenario wants the agent to hang, and says for how many seconds (`tests/src/postgres.rs`).
+const AGENT_HOOK: &str = "#!/bin/sh\n[ \"$1\" = freeze ] && [ -e /tmp/agent-hangs ] || exit 0\n\
+                          seconds=$(cat /tmp/agent-hangs)\nrm /tmp/agent-hangs\nsleep \"$seconds\"\n";
 
 /// Units that a guest in a lab does not need. Together they take an emulated processor ten seconds.
 const MASKED_UNITS: [&str; 33] = [
