@@ -145,6 +145,14 @@ async fn wrong_passwords_of_strangers_do_not_lock_a_user_out_of_a_known_machine(
     sign_in(&client, "anna", PASSWORD, Some(&anna.browser)).await.unwrap();
 }
 
+/// A host answers by itself as soon as the heartbeats of the pool master end. It names that master a moment longer.
+async fn master_is_missed(host: &Host) {
+    eventually("an answer without a pool master", async || {
+        host.local().ask(ShowPool {}).await.ok().filter(|pool| pool.master.is_none())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn without_a_pool_master_people_sign_in_and_look() {
     let (mut one, two) = (Host::start(1), Host::start(2));
@@ -156,8 +164,7 @@ async fn without_a_pool_master_people_sign_in_and_look() {
     two.catches_up_with(&one).await;
     // Of two hosts without a quorum server, only the first one votes.
     one.kill();
-    let master = eventually("an answer", async || two.local().ask(ShowPool {}).await.ok()).await.master;
-    assert_eq!(master, None);
+    master_is_missed(&two).await;
     let client = stranger(&two, &invitation);
     eventually("the second factor to be known there", async || {
         let answer = sign_in(&client, "anna", PASSWORD, None).await;
@@ -219,7 +226,7 @@ async fn without_a_pool_master_a_page_continues_and_can_look() {
     eventually("a session that the second host knows", is_known).await;
     // Of two hosts without a quorum server, only the first one votes.
     one.kill();
-    eventually("an answer", async || two.local().ask(ShowPool {}).await.ok()).await;
+    master_is_missed(&two).await;
     let (client, code) = (stranger(&two, &invitation), anna.hand_over.unwrap());
     let alone = hand_over(&client, &code).await.unwrap();
     assert_eq!(alone.hand_over, None, "no other host knows this session");
