@@ -1,8 +1,13 @@
-//! Checks the tables in `docs/user/everrun.md`: each known issue has a row, each row names a test, and each named test exists.
+//! Checks the comparison with everRun: each known issue has a row, each row names a test, and each named test exists.
 
 use std::fs;
 
 use crate::run::workspace;
+
+/// The page for administrators.
+const COMPARISON: &str = "docs/user/everrun.md";
+/// The same rows, with tests in their last column.
+const TESTS: &str = "docs/internals/everrun-tests.md";
 
 /// Rows about these may have no test, because Evenkeel has nothing of the kind.
 const WITHOUT_TEST: [&str; 3] = ["XenServer", "XenCenter", "Flash"];
@@ -14,8 +19,8 @@ const KNOWN_ISSUES: [&str; 37] = [
     "3752", "3796", "3820", "3899", "3933", "3950", "3976", "4009", "4094",
 ];
 
-fn page() -> String {
-    fs::read_to_string(workspace().join("docs/user/everrun.md")).expect("the page is there")
+fn page(path: &str) -> String {
+    fs::read_to_string(workspace().join(path)).expect("the page is there")
 }
 
 /// The rows of all tables, without their heads.
@@ -24,6 +29,11 @@ fn rows(page: &str) -> Vec<&str> {
     let is_head = |number: usize| lines.get(number + 1).is_some_and(|next| next.starts_with("|---"));
     let rows = lines.iter().enumerate().filter(|(number, line)| line.starts_with("| ") && !is_head(*number));
     rows.map(|(_, row)| *row).collect()
+}
+
+/// All cells of each row but the last one. They say what the row is about.
+fn subjects(page: &str) -> Vec<&str> {
+    rows(page).into_iter().map(|row| row.rsplit_once(" | ").map_or(row, |(subject, _)| subject)).collect()
 }
 
 /// The tests that a row links to, each with its file.
@@ -40,7 +50,7 @@ fn is_test(source: &str, name: &str) -> bool {
 
 #[test]
 fn each_known_issue_of_everrun_has_a_row() {
-    let page = page();
+    let page = page(COMPARISON);
     let numbers: Vec<&str> = rows(&page)
         .into_iter()
         .filter_map(|row| row.split('|').nth(1))
@@ -51,8 +61,18 @@ fn each_known_issue_of_everrun_has_a_row() {
 }
 
 #[test]
+fn the_comparison_with_everrun_and_its_list_of_tests_have_the_same_rows() {
+    let (comparison, tests) = (page(COMPARISON), page(TESTS));
+    let (comparison, tests) = (subjects(&comparison), subjects(&tests));
+    for (compared, tested) in comparison.iter().zip(&tests) {
+        assert_eq!(compared, tested, "{COMPARISON} and {TESTS} must have the same rows, in the same order");
+    }
+    assert_eq!(comparison.len(), tests.len(), "{COMPARISON} and {TESTS} must have the same number of rows");
+}
+
+#[test]
 fn each_row_for_administrators_of_everrun_names_tests_that_exist() {
-    let page = page();
+    let page = page(TESTS);
     let rows = rows(&page);
     assert!(rows.len() > 50, "the tables were not found");
     for row in rows {
