@@ -6,15 +6,12 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
-pub mod authority;
 pub mod availability;
 pub mod candidacy;
 pub mod checkpoint;
 pub mod detour;
-pub mod features;
 pub mod flushes;
 pub mod forecast;
-pub mod ids;
 pub mod isolation;
 pub mod jobs;
 pub mod maintenance;
@@ -25,13 +22,9 @@ pub mod notify;
 pub mod pool;
 pub mod processor;
 pub mod pulse;
-pub mod replica_place;
-pub mod report;
 pub mod reserve;
 pub mod scrub;
 pub mod snapshots;
-pub mod time;
-pub mod tolerant;
-pub mod troubles;
-pub mod vm;
 pub mod votes;
+
+pub use ev_types::{authority, features, ids, replica_place, report, time, tolerant, troubles, vm};

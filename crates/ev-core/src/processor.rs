@@ -5,17 +5,16 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use ev_types::processor::{DISPENSABLE, Parts};
+pub use ev_types::processor::{MISSING_MAX, Offer, is_exact};
 
 use crate::pool::{Member, PoolState};
 use crate::vm::Vm;
 
 /// What a person writes to get [`best`].
 pub const BEST: &str = "best";
-/// Most missing features that a host reports for one model.
-pub const MISSING_MAX: usize = 12;
 /// Longest model that a person can give, in bytes.
 const MODEL_BYTES_MAX: usize = 1_000;
 
@@ -42,23 +41,8 @@ const INTEL_CONTROLS: [&str; 8] =
     ["pcid", "spec-ctrl", "stibp", "ssbd", "md-clear", "arch-capabilities", "ibrs-all", "rdctl-no"];
 const AMD_CONTROLS: [&str; 6] = ["pcid", "ibpb", "ibrs", "amd-stibp", "amd-ssbd", "virt-ssbd"];
 const COMMON_CONTROLS: [&str; 3] = ["pcid", "spec-ctrl", "ssbd"];
-/// Features that no guest needs, and that hosts often lack: TSX is switched off by microcode, and the hypervisor below a virtual
-/// host hides others. A model that lacks only these is chosen without them.
-const DISPENSABLE: [&str; 11] =
-    ["hle", "rtm", "taa-no", "vme", "fxsr-opt", "misalignsse", "osvw", "perfctr-core", "topoext", "xsavec", "xsaves"];
 /// A guest of the guest writes memory that Level 3 does not see.
 const NESTED: [&str; 2] = ["vmx", "svm"];
-
-/// What a host's QEMU can show to guests with the host's accelerator. Features have QEMU's names.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Offer {
-    /// Each model that QEMU knows, with the first [`MISSING_MAX`] of its features that this host lacks.
-    pub models: BTreeMap<String, Vec<String>>,
-    pub features: BTreeSet<String>,
-    /// The rate of the time stamp counter. `None`: guests are emulated.
-    #[serde(default)]
-    pub tsc_mhz: Option<u64>,
-}
 
 /// Why a VM can't have a model.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -87,44 +71,10 @@ fn can_be_chosen(models: &[String]) -> String {
     if models.is_empty() { String::new() } else { format!(". These similar models work: {}", models.join(" or ")) }
 }
 
-/// A model in its parts.
-struct Parts<'a> {
-    name: &'a str,
-    added: BTreeSet<&'a str>,
-    removed: BTreeSet<&'a str>,
-}
-
-impl<'a> Parts<'a> {
-    fn of(model: &'a str) -> Self {
-        let with = |sign: char| model.split(',').filter_map(|part| part.strip_prefix(sign)).collect();
-        Self { name: model.split(',').next().unwrap_or_default(), added: with('+'), removed: with('-') }
-    }
-}
-
 /// The family and the version of a model's name. A name without a version means the first one.
 fn version_of(name: &str) -> (&str, Option<u32>) {
     let versioned = name.rsplit_once("-v").and_then(|(family, number)| Some((family, Some(number.parse().ok()?))));
     versioned.unwrap_or((name, None))
-}
-
-/// Whether a host must have every feature of this model. The two that pools gave their VMs before feature level 9 were not chosen
-/// by what QEMU reports, and work without some.
-#[must_use]
-pub fn is_exact(model: &str) -> bool {
-    !["Nehalem", "qemu64"].contains(&model)
-}
-
-impl Offer {
-    /// The features of a model that this host lacks. `None`: its QEMU does not know the model.
-    #[must_use]
-    pub fn lacks(&self, model: &str) -> Option<Vec<String>> {
-        let Parts { name, added, removed } = Parts::of(model);
-        let of_name = self.models.get(name)?.iter().map(String::as_str);
-        let of_name = of_name.filter(|feature| is_exact(model) || !DISPENSABLE.contains(feature));
-        let of_added = added.into_iter().filter(|feature| !self.features.contains(*feature));
-        let missing: BTreeSet<&str> = of_name.chain(of_added).filter(|feature| !removed.contains(feature)).collect();
-        Some(missing.into_iter().map(str::to_owned).collect())
-    }
 }
 
 /// The hosts that must be able to run a VM: its two hosts, or all hosts as long as any of them can become its second one.

@@ -14,55 +14,16 @@
 
 use std::time::Duration;
 
+pub use ev_types::lease::{HostLease, SIGN_OF_LIFE_MAX, SignOfLife};
+
 use crate::authority::Power;
-use crate::ids::{Generation, HostId};
+use crate::ids::HostId;
 use crate::report::AmReport;
 use crate::time::Instant;
 use crate::vm::{Level, Vm};
 
-/// The daemon asks for nobody whose last sign of life is older. Well above the Availability Manager's tick, and far below the time
-/// after which the pool master takes it for dead.
-pub const SIGN_OF_LIFE_MAX: Duration = Duration::from_secs(2);
 /// Longest time between two reports of an Availability Manager whose state stays the same.
 pub const REPORT_RARELY: Duration = Duration::from_secs(10);
-
-/// What an Availability Manager tells its host's daemon several times a second.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SignOfLife {
-    /// The newest record that it acts on.
-    pub generation: Generation,
-    pub at: Instant,
-}
-
-impl SignOfLife {
-    /// Whether the daemon may ask for a lease on the strength of it.
-    #[must_use]
-    pub fn is_fresh(&self, now: Instant) -> bool {
-        // One that lies ahead was written before the host's last start.
-        self.at <= now && now.since(self.at) < SIGN_OF_LIFE_MAX
-    }
-}
-
-/// What the pool master answered when the daemon last asked for all its VMs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct HostLease {
-    /// The record that it holds for.
-    pub generation: Generation,
-    /// When the daemon asked.
-    pub asked_at: Instant,
-    /// `None`: no lease.
-    pub lease: Option<Duration>,
-    /// The pool master has no report of this Availability Manager, or a newer record for it.
-    pub report_wanted: bool,
-}
-
-impl HostLease {
-    /// The end of the lease for an Availability Manager that acts on the record `generation`.
-    #[must_use]
-    pub fn until(&self, generation: Generation) -> Option<Instant> {
-        self.lease.filter(|_| self.generation == generation).map(|lease| self.asked_at.after(lease))
-    }
-}
 
 /// Decides when an Availability Manager sends its whole report to the pool master.
 ///
@@ -136,6 +97,7 @@ fn without_counters(mut report: AmReport) -> AmReport {
 mod tests {
     use super::*;
     use crate::features::FeatureLevel;
+    use crate::ids::Generation;
     use crate::pool::fixtures::{H1, H2, protected};
     use crate::report::{DiskReport, GuestState, ReplicaState};
 

@@ -412,3 +412,29 @@ pub enum Action {
         session: Session,
     },
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Trouble;
+    use crate::troubles::{About, EMULATED, PARTNER_SILENT};
+
+    #[test]
+    fn each_trouble_of_a_disk_is_known_by_its_text() {
+        for (trouble, about) in [
+            (Trouble::LocalFailed, About::OwnStorage),
+            (Trouble::LocalHangs { seconds: 3 }, About::OwnStorage),
+            (Trouble::LocalFull, About::OwnReplica),
+            (Trouble::LocalLeft, About::OwnReplica),
+            (Trouble::NotServable, About::OwnReplica),
+            (Trouble::Repaired, About::OwnBlocks),
+            (Trouble::CopySourceUnreadable, About::OwnBlocks),
+            (Trouble::ReadWaits, About::OwnBlocks),
+            (Trouble::PartnerHangs { seconds: 3 }, About::OtherStorage),
+            (Trouble::PartnerFailed, About::OtherStorage),
+            (Trouble::PartnerUnreadable, About::OtherStorage),
+        ] {
+            assert_eq!(About::of(&format!("disk 0: {trouble}")), about, "{trouble:?}");
+        }
+        assert_eq!([EMULATED, PARTNER_SILENT].map(About::of), [About::Emulation, About::Link]);
+    }
+}

@@ -21,7 +21,7 @@
 //! Two pools can have gone apart: two hosts have continued without each other, or a pool had removed the host that then continued. Neither
 //! gives way then. Each has data that the other one lacks, and a person decides.
 
-use serde::{Deserialize, Serialize};
+pub use ev_types::continuation::Continuation;
 
 use super::alert_kind::AlertKind;
 use super::authority::without_replicas_on;
@@ -41,14 +41,6 @@ pub const NUMBERS_LEFT_FREE: u64 = 1_000;
 /// Most steps that the pool state lists. When the list is full, each new step replaces the oldest one. A host that has
 /// missed all listed steps can't tell whether its pool is older, so a person decides.
 pub(super) const STEPS_MAX: usize = 100;
-
-/// A host has continued the pool alone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Continuation {
-    pub host: HostId,
-    /// What the next new member got. It was drawn at random, so it tells this step from all others.
-    pub first_number: u64,
-}
 
 /// How a pool state stands to the one of another member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,6 +22,7 @@ use super::vms::VMS_MAX;
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{Generation, HostId, PoolId, VmId};
+use crate::report::Stranger;
 use crate::vm::{Desired, KeptReplicas, LeftBy, Level, Vm};
 
 /// Most deleted VMs whose disks are kept; one more is refused.
@@ -57,20 +58,6 @@ pub enum Disposal {
     /// Nobody needs them any more.
     Remove,
     PutAside(Stranger),
-}
-
-/// Why files do not belong to this host's part in the pool.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "kebab-case")]
-pub enum Stranger {
-    #[error("they belong to another pool")]
-    OtherPool,
-    #[error("they are from before this host was removed from the pool and joined it again")]
-    EarlierMembership,
-    #[error("the pool does not know this VM")]
-    UnknownVm,
-    #[error("no readable am.json says whose they are")]
-    NoOwner,
 }
 
 impl PoolState {

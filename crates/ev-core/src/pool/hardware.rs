@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use super::authority;
 use super::command::Outcome;
 use super::refusal::Refusal;
+use super::snapshots::check_not_reverting;
 use super::state::PoolState;
 use super::vms::{check_disk, too_many};
 use crate::authority::Power;
@@ -129,7 +130,7 @@ impl PoolState {
         change: HardwareChange,
     ) -> Result<Outcome, Refusal> {
         // While a snapshot is restored, the hosts need the VM's present disks and its present record.
-        self.vm_mut(id)?.check_not_reverting()?;
+        check_not_reverting(self.vm_mut(id)?)?;
         let at = Applied { unix_ms, features: self.features_at(unix_ms) };
         match change {
             HardwareChange::AddDisk { disk, good } => self.add_disk(id, disk, good)?,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+pub use ev_types::keys::MemberKind;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -17,14 +18,6 @@ use crate::processor::Offer;
 
 /// Most members of a pool; one more is refused.
 pub const MEMBERS_MAX: usize = 16;
-
-/// What kind of member.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum MemberKind {
-    Host,
-    QuorumServer,
-}
 
 /// A host or a quorum server.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -65,7 +65,7 @@ pub use author::Author;
 pub use causes::{Cause, SAME_CAUSE_MS};
 pub use command::{Command, Outcome, Stamped};
 pub use compared::{CLOCKS_DIFFER_MS_MAX, Compared};
-pub use deleted::{DELETED_MAX, DeletedVm, Disposal, FilesOwner, PURGED_MAX, Stranger};
+pub use deleted::{DELETED_MAX, DeletedVm, Disposal, FilesOwner, PURGED_MAX};
 pub use event_kind::{EventKind, Repaired};
 pub use events::{EVENTS_MAX, Event};
 pub use features::{Admission, FEATURES_SETTLE_MS, Support};
@@ -97,3 +97,5 @@ pub use tokens::{
 pub use users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_USER_MAX, Session, USERS_MAX, User};
 pub use vms::{NewVm, VMS_MAX};
 pub use web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
+
+pub use crate::report::Stranger;

@@ -92,15 +92,3 @@ impl PoolState {
         from.is_some_and(|from| unix_ms < from.unix_ms.saturating_add(kept_ms))
     }
 }
-
-impl Vm {
-    /// The only host that a VM at level 0 has after its move: the one that it runs on, or ran on last. If that one lacks a disk, a VM that is
-    /// off has the other one.
-    pub(crate) fn home_after_move(&self) -> Option<HostId> {
-        let record = &self.authority;
-        let is_off = record.power == Power::Off;
-        let others = self.hosts.iter().copied().filter(|_| is_off);
-        let mut hosts = record.active.into_iter().chain(others);
-        hosts.find(|host| self.hosts.contains(host) && record.holds_all_good(*host))
-    }
-}

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use ev_types::troubles::STORAGE_TIMEOUT_MS_DEFAULT;
 use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
@@ -61,7 +62,7 @@ fn is_on(value: &bool) -> bool {
 }
 
 fn storage_timeout() -> u64 {
-    3_000
+    STORAGE_TIMEOUT_MS_DEFAULT
 }
 
 fn blackout() -> u64 {

@@ -539,19 +539,10 @@ impl PoolState {
     }
 }
 
-impl Vm {
-    /// The snapshot that its disks go back to, and the number of the history that all their replicas then begin. No record had this number, so no other
-    /// replica can have such a history: one that was not restored is copied to as a whole.
-    #[must_use]
-    pub fn history_of_revert(&self) -> Option<(SnapshotId, Generation)> {
-        self.reverting.map(|id| (id, Generation(self.authority.generation.0.saturating_sub(1))))
-    }
-
-    /// # Errors
-    /// The VM's disks are going back to a snapshot.
-    pub(super) fn check_not_reverting(&self) -> Result<(), Refusal> {
-        if self.reverting.is_some() { Err(Refusal::Reverting(self.name.clone())) } else { Ok(()) }
-    }
+/// # Errors
+/// The VM's disks are going back to a snapshot.
+pub(super) fn check_not_reverting(vm: &Vm) -> Result<(), Refusal> {
+    if vm.reverting.is_some() { Err(Refusal::Reverting(vm.name.clone())) } else { Ok(()) }
 }
 
 /// Where the replicas lie, and whether a running guest has the disks, makes no difference.

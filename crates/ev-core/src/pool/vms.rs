@@ -13,6 +13,7 @@ use super::jobs::JobKind;
 use super::labels::check_labels;
 use super::names::check_name;
 use super::refusal::Refusal;
+use super::snapshots::check_not_reverting;
 use super::state::PoolState;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
 use crate::ids::{DiskId, Generation, HostId, VmId};
@@ -190,7 +191,7 @@ impl PoolState {
     pub(super) fn add_firmware_disk(&mut self, id: VmId, disk: DiskConfig) -> Result<Outcome, Refusal> {
         check_disk(&mut self.disk_ids(), FIRMWARE_DISK_PLACE, &disk)?;
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
-        vm.check_not_reverting()?;
+        check_not_reverting(vm)?;
         if vm.config.firmware != Firmware::Uefi || vm.config.firmware_disk.is_some() {
             return Err(Refusal::NoFirmwareDiskNeeded);
         }
@@ -214,7 +215,7 @@ impl PoolState {
             return Err(Refusal::NotRunning);
         }
         if desired == Desired::Running {
-            vm.check_not_reverting()?;
+            check_not_reverting(vm)?;
         }
         vm.desired = desired;
         self.forget_exit(id, desired);
@@ -261,7 +262,7 @@ impl PoolState {
         if vm.level == level && vm.hosts == hosts {
             return Ok(Outcome::Done);
         }
-        vm.check_not_reverting()?;
+        check_not_reverting(vm)?;
         // A move ends with it: the VM may have left the hosts between which it moved.
         let mut new = Vm { level, hosts, moving: None, moved_from: None, ..vm.clone() };
         new.authority = authority::placed(vm, &new)?;
@@ -286,7 +287,7 @@ impl PoolState {
         if vm.authority.generation != seen {
             return Err(Refusal::Superseded(vm.authority.clone()));
         }
-        vm.check_not_reverting()?;
+        check_not_reverting(vm)?;
         vm.authority = authority::changed(vm, change)?;
         match change {
             AuthorityChange::Start { .. } => {

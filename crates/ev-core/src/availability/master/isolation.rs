@@ -1,9 +1,7 @@
 //! Alerts about pools of two hosts that decide by an isolation address: a host that does not reach it, and two hosts that have continued without each
 //! other.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
+pub use ev_types::continuation::Branch;
 
 use super::Master;
 use super::alerts::Wanted;
@@ -13,21 +11,9 @@ use crate::pool::{AlertKind, Member, PoolState, Side};
 const MIB: u64 = 1 << 20;
 const MINUTE_MS: u64 = 60_000;
 
-/// What a host has done since it continued its pool alone.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Branch {
-    /// Name of the host.
-    pub host: String,
-    pub alone_for_ms: u64,
-    /// How many bytes of each VM's disks it has changed, as far as it knows.
-    pub changed_bytes: BTreeMap<VmId, u64>,
-}
-
-impl Branch {
-    fn side(&self, vm: VmId) -> Side {
-        let bytes = self.changed_bytes.get(&vm).copied().unwrap_or_default();
-        Side { host: self.host.clone(), minutes: self.alone_for_ms / MINUTE_MS, mib: bytes.div_ceil(MIB) }
-    }
+fn side(branch: &Branch, vm: VmId) -> Side {
+    let bytes = branch.changed_bytes.get(&vm).copied().unwrap_or_default();
+    Side { host: branch.host.clone(), minutes: branch.alone_for_ms / MINUTE_MS, mib: bytes.div_ceil(MIB) }
 }
 
 /// Two hosts that have continued without each other, when they met again.
@@ -72,7 +58,7 @@ impl Master {
         wanted.add(pool, AlertKind::PoolForked { other: there.host.clone() });
         let is_changed = |vm: &VmId| [here, there].iter().any(|side| side.changed_bytes.contains_key(vm));
         for vm in state.vms.values().filter(|vm| is_changed(&vm.id)) {
-            let kind = AlertKind::VmForked { vm: vm.id, here: here.side(vm.id), there: there.side(vm.id) };
+            let kind = AlertKind::VmForked { vm: vm.id, here: side(here, vm.id), there: side(there, vm.id) };
             match state.alerts.get_key_value(&kind.key()) {
                 // The amounts are those of the moment at which both met. Others would make an event each time.
                 Some(standing) => wanted.keep([standing]),
@@ -84,6 +70,8 @@ impl Master {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use std::net::IpAddr;
 
     use super::super::tests::at;

@@ -1,9 +1,16 @@
 //! Devices for Windows and for guest agents, and when a change of them takes effect.
 
+use std::collections::BTreeSet;
+
+use uuid::Uuid;
+
 use super::super::fixtures::{H1, H2, config, place, protected, upgraded, vm_id};
 use super::super::*;
 use crate::authority::AuthorityChange;
-use crate::vm::{Devices, GuestSystem, Level, LibraryFile, NicModel, VmConfig};
+use crate::ids::DiskId;
+use crate::vm::{
+    Bus, DISKS_MAX, Devices, DiskConfig, GuestSystem, Level, LibraryFile, NicModel, RemovedDisk, VmConfig,
+};
 
 fn drivers() -> Devices {
     let driver_cd = LibraryFile { name: "drivers".to_owned(), blake3: "ab".repeat(32), size_bytes: 2048 };
@@ -70,4 +77,30 @@ fn a_pool_with_an_older_member_refuses_them() {
     for command in [for_windows(), change(drivers())] {
         assert!(matches!(state.must_refuse(command), Refusal::NeedsUpgrade { .. }));
     }
+}
+
+#[test]
+fn a_new_device_gets_the_first_free_place_and_the_others_keep_theirs() {
+    let mut vm = protected().vm(1).clone();
+    assert_eq!(vm.place_for_disk(), Some((1, Bus::Bridge)));
+    vm.config.disks[0].place = 1;
+    assert_eq!(vm.place_for_disk(), Some((0, Bus::Bridge)));
+    vm.config.system = GuestSystem::Windows;
+    assert_eq!(vm.place_for_disk(), Some((0, Bus::Root)), "SATA");
+    assert_eq!(vm.config.place_for_nic(), Some((1, Bus::Bridge)));
+
+    let disk = DiskConfig::new(0, DiskId(Uuid::from_u128(1)), 512);
+    vm.removed_disks.push(RemovedDisk {
+        disk,
+        unix_ms: 0,
+        good: BTreeSet::new(),
+        is_only_copy: false,
+        is_purged: false,
+    });
+    assert_eq!(vm.place_for_disk(), Some((2, Bus::Root)), "the files of the removed disk are still there");
+    vm.removed_disks[0].is_purged = true;
+    assert_eq!(vm.place_for_disk(), Some((0, Bus::Root)));
+    let id = DiskId(Uuid::from_u128(1));
+    vm.config.disks = (0..DISKS_MAX).map(|place| DiskConfig::new(place, id, 512)).collect();
+    assert_eq!(vm.place_for_disk(), None);
 }

@@ -9,6 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::ids::HostId;
 use crate::tolerant::or_default;
 
+/// Storage that does not answer for this time hangs, unless the pool's settings say otherwise.
+pub const STORAGE_TIMEOUT_MS_DEFAULT: u64 = 3_000;
+
 /// What is wrong with the disk that has a member's copy of the pool state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "kebab-case")]
@@ -126,31 +129,5 @@ impl About {
         ];
         let found = marks.into_iter().find(|(_, marks)| marks.iter().any(|mark| trouble.contains(mark)));
         found.map_or(Self::Other, |(about, _)| about)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::mirror::Trouble;
-
-    #[test]
-    fn each_trouble_of_a_disk_is_known_by_its_text() {
-        for (trouble, about) in [
-            (Trouble::LocalFailed, About::OwnStorage),
-            (Trouble::LocalHangs { seconds: 3 }, About::OwnStorage),
-            (Trouble::LocalFull, About::OwnReplica),
-            (Trouble::LocalLeft, About::OwnReplica),
-            (Trouble::NotServable, About::OwnReplica),
-            (Trouble::Repaired, About::OwnBlocks),
-            (Trouble::CopySourceUnreadable, About::OwnBlocks),
-            (Trouble::ReadWaits, About::OwnBlocks),
-            (Trouble::PartnerHangs { seconds: 3 }, About::OtherStorage),
-            (Trouble::PartnerFailed, About::OtherStorage),
-            (Trouble::PartnerUnreadable, About::OtherStorage),
-        ] {
-            assert_eq!(About::of(&format!("disk 0: {trouble}")), about, "{trouble:?}");
-        }
-        assert_eq!([EMULATED, PARTNER_SILENT].map(About::of), [About::Emulation, About::Link]);
     }
 }

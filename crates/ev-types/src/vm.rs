@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 
 pub use devices::{Bus, DISKS_MAX, Device, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk};
 
-use crate::authority::Authority;
+use crate::authority::{Authority, Power};
 use crate::features::FeatureLevel;
-use crate::ids::{DiskId, HostId, SnapshotId, VmId};
+use crate::ids::{DiskId, Generation, HostId, SnapshotId, VmId};
 
 /// Place of the firmware disk among a VM's disks: after the last place that a disk on the guest's bus can have.
 pub const FIRMWARE_DISK_PLACE: usize = DISKS_MAX;
@@ -150,7 +150,7 @@ pub struct VmConfig {
     pub firmware: Firmware,
     /// Versioned QEMU machine type, such as `pc-q35-7.2`: the same on both hosts, for life.
     pub machine: String,
-    /// QEMU processor model, such as `Nehalem` or `EPYC-Rome-v2,+ibpb`: see [`crate::processor`].
+    /// QEMU processor model, such as `Nehalem` or `EPYC-Rome-v2,+ibpb`: see `ev_core::processor`.
     pub cpu_model: String,
     pub boot: Boot,
     /// By their places.
@@ -346,6 +346,24 @@ impl Boot {
 }
 
 impl Vm {
+    /// The only host that a VM at level 0 has after its move: the one that it runs on, or ran on last. If that one lacks a disk, a VM that is
+    /// off has the other one.
+    #[must_use]
+    pub fn home_after_move(&self) -> Option<HostId> {
+        let record = &self.authority;
+        let is_off = record.power == Power::Off;
+        let others = self.hosts.iter().copied().filter(|_| is_off);
+        let mut hosts = record.active.into_iter().chain(others);
+        hosts.find(|host| self.hosts.contains(host) && record.holds_all_good(*host))
+    }
+
+    /// The snapshot that its disks go back to, and the number of the history that all their replicas then begin. No record had this number, so no other
+    /// replica can have such a history: one that was not restored is copied to as a whole.
+    #[must_use]
+    pub fn history_of_revert(&self) -> Option<(SnapshotId, Generation)> {
+        self.reverting.map(|id| (id, Generation(self.authority.generation.0.saturating_sub(1))))
+    }
+
     /// The files of the pool's library that it needs, now and at its next start.
     #[must_use]
     pub fn library_files(&self) -> Vec<&LibraryFile> {

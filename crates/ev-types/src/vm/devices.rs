@@ -244,7 +244,7 @@ impl VmConfig {
         }
     }
 
-    pub(crate) fn presence_mut(&mut self, device: Device) -> Option<&mut Presence> {
+    pub fn presence_mut(&mut self, device: Device) -> Option<&mut Presence> {
         match device {
             Device::Disk(id) => self.disks.iter_mut().find(|disk| disk.id == id).map(|disk| &mut disk.presence),
             Device::Nic(mac) => self.nics.iter_mut().find(|nic| nic.mac == mac).map(|nic| &mut nic.presence),
@@ -313,7 +313,7 @@ impl Vm {
     }
 
     /// Call this when the VM has other hosts. A host that it has left deletes its replica of a removed disk, unless no host of the VM has one.
-    pub(crate) fn place_removed_disks(&mut self) {
+    pub fn place_removed_disks(&mut self) {
         for removed in self.removed_disks.iter_mut().filter(|removed| !removed.good.is_disjoint(&self.hosts)) {
             removed.good.retain(|host| self.hosts.contains(host));
         }
@@ -322,39 +322,5 @@ impl Vm {
     /// The removed disks that it can get back.
     fn kept_disks(&self) -> impl Iterator<Item = &DiskConfig> {
         self.removed_disks.iter().filter(|removed| !removed.is_purged).map(|removed| &removed.disk)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::pool::fixtures::protected;
-
-    #[test]
-    fn a_new_device_gets_the_first_free_place_and_the_others_keep_theirs() {
-        let mut vm = protected().vm(1).clone();
-        assert_eq!(vm.place_for_disk(), Some((1, Bus::Bridge)));
-        vm.config.disks[0].place = 1;
-        assert_eq!(vm.place_for_disk(), Some((0, Bus::Bridge)));
-        vm.config.system = GuestSystem::Windows;
-        assert_eq!(vm.place_for_disk(), Some((0, Bus::Root)), "SATA");
-        assert_eq!(vm.config.place_for_nic(), Some((1, Bus::Bridge)));
-
-        let disk = DiskConfig::new(0, DiskId(Uuid::from_u128(1)), 512);
-        vm.removed_disks.push(RemovedDisk {
-            disk,
-            unix_ms: 0,
-            good: BTreeSet::new(),
-            is_only_copy: false,
-            is_purged: false,
-        });
-        assert_eq!(vm.place_for_disk(), Some((2, Bus::Root)), "the files of the removed disk are still there");
-        vm.removed_disks[0].is_purged = true;
-        assert_eq!(vm.place_for_disk(), Some((0, Bus::Root)));
-        let id = DiskId(Uuid::from_u128(1));
-        vm.config.disks = (0..DISKS_MAX).map(|place| DiskConfig::new(place, id, 512)).collect();
-        assert_eq!(vm.place_for_disk(), None);
     }
 }

@@ -11,9 +11,22 @@ use serde::{Deserialize, Serialize};
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, SnapshotId, VmId};
-use crate::pool::Stranger;
 use crate::tolerant::or_default;
 use crate::vm::Vm;
+
+/// Why files do not belong to this host's part in the pool.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stranger {
+    #[error("they belong to another pool")]
+    OtherPool,
+    #[error("they are from before this host was removed from the pool and joined it again")]
+    EarlierMembership,
+    #[error("the pool does not know this VM")]
+    UnknownVm,
+    #[error("no readable am.json says whose they are")]
+    NoOwner,
+}
 
 /// Disks that a host's daemon found and put aside, because no VM of the pool has a right to them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

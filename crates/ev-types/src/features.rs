@@ -127,7 +127,7 @@ impl FeatureLevel {
     /// A snapshot can be taken without freezing the guest's file systems.
     pub const UNFROZEN_SNAPSHOTS: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
-    /// after a release, and let [`crate::pool::Command::needs`] name the new level there.
+    /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(9);
 }
 
