@@ -3,28 +3,26 @@
 //! Nothing here does I/O, reads a clock, starts a thread, draws a random number or uses unsafe code. Every engine is a
 //! plain struct that is told what happened and answers what is to be done, so it can be model-checked, simulated with
 //! faults by the million, and read in one sitting.
+//!
+//! This crate has the pool state and the decisions that read it. It also exports the modules of `ev-types` and `ev-engines`.
 #![forbid(unsafe_code)]
 
 pub mod access;
 pub mod availability;
 pub mod candidacy;
-pub mod checkpoint;
-pub mod detour;
-pub mod flushes;
 pub mod forecast;
 pub mod isolation;
 pub mod jobs;
 pub mod maintenance;
-pub mod mirror;
 pub mod move_cost;
 pub mod moves;
 pub mod notify;
 pub mod pool;
 pub mod processor;
-pub mod pulse;
 pub mod reserve;
 pub mod scrub;
 pub mod snapshots;
 pub mod votes;
 
+pub use ev_engines::{checkpoint, detour, flushes, mirror, pulse};
 pub use ev_types::{authority, features, ids, replica_place, report, time, tolerant, troubles, vm};
