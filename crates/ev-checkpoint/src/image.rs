@@ -5,7 +5,7 @@ use std::io;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_vm::ram::{GuestMemory, PAGE_BYTES, PageBytes, PageNumber};
 use ev_wire::frame::FrameKind;
 use tokio::sync::mpsc;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::DiskId;
-use ev_core::time::Instant;
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_types::ids::DiskId;
+use ev_types::time::Instant;
 use ev_vm::ram::RamLayout;
 use ev_wire::frame::FrameKind;
 use serde::{Deserialize, Serialize};

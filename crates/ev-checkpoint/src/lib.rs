@@ -6,10 +6,10 @@
 //!                  the standby has (Shadow), packed where that pays                                          │ decided
 //!                                                                                                            ▼
 //!                                                                  Image (memory of the waiting QEMU) ◄── Applier
-//!   ev_core::checkpoint::Primary ◄═════════════ lane: Begin, Clock, Confirm ═════════════► ev_core::checkpoint::Standby
+//!   ev_engines::checkpoint::Primary ◄═════════════ lane: Begin, Clock, Confirm ═════════════► ev_engines::checkpoint::Standby
 //! ```
 //! Two streams, both TLS: megabytes of memory must not delay the lane, on which each side shows that it lives.
-//! Threads that block carry the memory; decisions are `ev_core::checkpoint`'s, and `ev-am` brings the two together.
+//! Threads that block carry the memory; decisions are `ev_engines::checkpoint`'s, and `ev-am` brings the two together.
 
 mod entry;
 mod image;

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_failpoint::{Step, reach};
 use ev_wire::frame::{Frame, FrameError, FrameKind};
 use tokio::sync::mpsc;

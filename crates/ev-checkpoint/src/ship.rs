@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_failpoint::{Step, reach};
 use ev_vm::checkpoint::EpochBuffer;
 use ev_vm::ram::{GuestMemory, PAGE_BYTES, PageBytes, PageNumber, StagedPage};

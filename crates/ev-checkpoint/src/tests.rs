@@ -5,7 +5,7 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_vm::ram::{PAGE_BYTES, PageBytes, PageNumber};
 use ev_wire::frame::{Frame, FrameKind};
 use proptest::prelude::*;

@@ -6,7 +6,7 @@
 
 use std::io::{self, Read, Write};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_wire::frame::{Frame, FrameError, FrameKind, HEADER_BYTES, decode_header, encode_header};
 use serde::{Deserialize, Serialize};
 

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
-use ev_core::vm::{DiskFormat, Firmware, GuestSystem};
 use ev_image::ovf::Machine;
 use ev_image::{ExportedMachine, ImageTool};
+use ev_types::vm::{DiskFormat, Firmware, GuestSystem};
 
 const DISK_MIB: usize = 512;
 const ROUNDS: usize = 5;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ev_core::vm::SECTOR_BYTES;
+use ev_types::vm::SECTOR_BYTES;
 
 use crate::archive::ArchiveError;
 use crate::ovf::OvfError;

@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ev_core::vm::DiskFormat;
+use ev_types::vm::DiskFormat;
 
 use crate::confined::FileAccess;
 use crate::ovf::{self, ExportedFile, Machine, MachineDisk};

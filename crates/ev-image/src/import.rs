@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use ev_core::vm::SECTOR_BYTES;
+use ev_types::vm::SECTOR_BYTES;
 use serde_json::Value;
 
 use crate::confined::{self, FileAccess};

@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use ev_core::vm::SECTOR_BYTES;
+use ev_types::vm::SECTOR_BYTES;
 
 use crate::{ImageError, Refusal};
 

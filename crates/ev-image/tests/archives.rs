@@ -5,11 +5,11 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use ev_core::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
 use ev_image::ovf::{Machine, OwnSettings};
 use ev_image::{
     ArchiveError, ExportedMachine, ImageError, ImageTool, Ova, PackError, Packed, Refusal, create_target, is_archive,
 };
+use ev_types::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
 
 /// The number of a user that has no account.
 const USER: u32 = 70_000;

@@ -1,11 +1,11 @@
 //! Lets the disks of a VM know of each other's barriers: a guest that was told that one disk is flushed can rely on that when it
-//! writes to another one. `ev_core::mirror::pause` has the rules.
+//! writes to another one. `ev_engines::mirror::pause` has the rules.
 
 use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use ev_core::mirror::pause::OtherDisks;
+use ev_engines::mirror::pause::OtherDisks;
 
 use crate::Gate;
 

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ev_core::ids::Generation;
-use ev_core::time::Instant;
+use ev_types::ids::Generation;
+use ev_types::time::Instant;
 use ev_wire::lease::{LeaseFiles, boot_time};
 
 use crate::barriers::Barriers;
@@ -113,7 +113,7 @@ impl Gate {
 mod tests {
     use std::time::Duration;
 
-    use ev_core::availability::lease::HostLease;
+    use ev_types::lease::HostLease;
 
     use super::*;
 

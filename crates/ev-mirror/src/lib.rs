@@ -1,4 +1,4 @@
-//! One disk on two hosts: what carries out the decisions of `ev_core::mirror` — NBD server, link, replica, metadata.
+//! One disk on two hosts: what carries out the decisions of `ev_engines::mirror` — NBD server, link, replica, metadata.
 
 mod barriers;
 pub mod buffer;

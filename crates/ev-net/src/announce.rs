@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
-use ev_core::ids::MacAddress;
+use ev_types::ids::MacAddress;
 
 use crate::gate::FrameGate;
 use crate::tap::Tap;

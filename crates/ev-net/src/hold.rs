@@ -23,7 +23,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use ev_core::checkpoint::Epoch;
+use ev_engines::checkpoint::Epoch;
 
 use crate::gate::FrameGate;
 use delay::Delays;

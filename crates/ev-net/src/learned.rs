@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use ev_core::ids::MacAddress;
+use ev_types::ids::MacAddress;
 
 /// Most addresses that are learned for one NIC. Neighbours find further addresses by ARP or neighbour discovery.
 pub const LEARNED_MAX: usize = 64;

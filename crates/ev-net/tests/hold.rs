@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ev_core::checkpoint::Epoch;
+use ev_engines::checkpoint::Epoch;
 use ev_net::NicPump;
 use ev_net::pump::HELD_BYTES_MAX;
 use tokio::net::{UnixListener, UnixStream};

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use ev_core::checkpoint::Epoch;
+use ev_engines::checkpoint::Epoch;
 use ev_net::{NicPump, OutputHold};
 use proptest::prelude::*;
 use tokio::net::UnixListener;

@@ -1,7 +1,7 @@
 //! Tests bridges, uplinks, TAP devices and the watch over interfaces, in a network namespace.
 
-use ev_core::ids::MacAddress;
 use ev_net::{LinkState, LinkWatch, Links, LinksError, Tap, TapError};
+use ev_types::ids::MacAddress;
 
 use crate::support::{in_namespace, ip, patience};
 

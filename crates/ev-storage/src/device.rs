@@ -17,7 +17,7 @@ use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use ev_core::ids::HostId;
+use ev_types::ids::HostId;
 
 /// Names that no other device in the world has. All others are unique on one host only.
 const WORLDWIDE: [&str; 5] = ["LVM-", "mpath-", "naa.", "eui.", "uuid."];
@@ -96,7 +96,7 @@ mod tests {
     fn a_file_keeps_its_name_when_it_is_written_to_and_another_file_at_its_path_has_another_one() {
         let folder = tempfile::tempdir().unwrap();
         let [path, other] = ["disk.raw", "other.raw"].map(|file| folder.path().join(file));
-        let name = |path: &Path| name(path, ev_core::ids::MemberId(1)).unwrap();
+        let name = |path: &Path| name(path, ev_types::ids::MemberId(1)).unwrap();
         fs::write(&path, [1; 512]).unwrap();
         let first = name(&path);
         assert!(first.is_some(), "this file system does not keep when a file was made: set TMPDIR to another one");

@@ -9,8 +9,8 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::{StorageId, VmId};
-use ev_core::replica_place::StorageFolder;
+use ev_types::ids::{StorageId, VmId};
+use ev_types::replica_place::StorageFolder;
 
 /// Why the folder can't be used now.
 #[derive(Debug, thiserror::Error)]

@@ -20,8 +20,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ev_core::processor;
-use ev_core::vm::GuestSystem;
+use ev_types::processor;
+use ev_types::vm::GuestSystem;
 use serde_json::{Value, json};
 
 use crate::accelerator::Accelerator;

@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ev_core::vm::{Device, Vm};
+use ev_types::vm::{Device, Vm};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
@@ -222,8 +222,8 @@ mod tests {
     use std::os::unix::net::UnixListener;
     use std::sync::mpsc::{Receiver, channel};
 
-    use ev_core::ids::MacAddress;
-    use ev_core::vm::{Bus, GuestSystem};
+    use ev_types::ids::MacAddress;
+    use ev_types::vm::{Bus, GuestSystem};
 
     use super::*;
     use crate::args::tests::spec;

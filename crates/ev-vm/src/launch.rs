@@ -7,7 +7,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use ev_core::vm::{DISKS_MAX, Firmware, NICS_MAX};
+use ev_types::vm::{DISKS_MAX, Firmware, NICS_MAX};
 use rustix::fs::{FlockOperation, Gid};
 
 use crate::accelerator::Accelerator;

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::MacAddress;
-use ev_core::vm::{Boot, Bus, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, NicConfig, NicModel, Vm};
+use ev_types::ids::MacAddress;
+use ev_types::vm::{Boot, Bus, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, NicConfig, NicModel, Vm};
 use uuid::Uuid;
 
 use crate::ram::TrackedMemory;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use ev_core::vm::Firmware;
+use ev_types::vm::Firmware;
 use ev_vm::{BootSource, Guest};
 
 use crate::support::{DISK_BYTES, DiskServer, Ending, Folders, assemble_for, boot_sector, qemus, tcg, until};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use ev_core::vm::FIRMWARE_DISK_PLACE;
+use ev_types::vm::FIRMWARE_DISK_PLACE;
 use ev_vm::checkpoint::{
     AtStop, Capture, CaptureError, EpochBuffer, Processors, RestoreError, Spare, Standby, StateError,
 };

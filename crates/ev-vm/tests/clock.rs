@@ -101,10 +101,10 @@ impl Place {
     }
 }
 
-fn boot_time(at: Instant) -> ev_core::time::Instant {
+fn boot_time(at: Instant) -> ev_types::time::Instant {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let now = Duration::new(now.tv_sec.try_into().unwrap(), now.tv_nsec.try_into().unwrap());
-    ev_core::time::Instant(u64::try_from((now - at.elapsed()).as_nanos()).unwrap())
+    ev_types::time::Instant(u64::try_from((now - at.elapsed()).as_nanos()).unwrap())
 }
 
 /// How late the guest's clock is after checkpoints for the measured time, and after the takeovers.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ev_core::vm::{Bus, FIRMWARE_DISK_PLACE, GuestSystem, NicModel};
+use ev_types::vm::{Bus, FIRMWARE_DISK_PLACE, GuestSystem, NicModel};
 use ev_vm::guest::StartError;
 use ev_vm::spec::DiskSource;
 use ev_vm::{
@@ -379,7 +379,7 @@ async fn uefi_finds_its_variables_again() {
         let folders = Folders::new();
         let _disk = DiskServer::start(&folders.boot_disk(), &folders.paths.nbd(0)).await;
         let mut spec = folders.spec(MACHINE);
-        spec.firmware = ev_core::vm::Firmware::Uefi;
+        spec.firmware = ev_types::vm::Firmware::Uefi;
         spec.memory_mib = 256;
         // OVMF names itself on the serial port once it looks for something to boot.
         let (guest, _serial) = heard(&qemu, spec, "BdsDxe").await;
@@ -442,8 +442,8 @@ async fn all_disks_and_nics_have_their_places() {
         let mut spec = folders.spec(MACHINE);
         for bus in [Bus::Root, Bus::Bridge] {
             let disk = |place| DiskSource { nbd_socket: folders.paths.nbd(0), ..folders.disk(place, bus) };
-            spec.disks = (0..ev_core::vm::DISKS_MAX).map(disk).collect();
-            spec.nics = (0..ev_core::vm::NICS_MAX).map(|place| nic(place, bus)).collect();
+            spec.disks = (0..ev_types::vm::DISKS_MAX).map(disk).collect();
+            spec.nics = (0..ev_types::vm::NICS_MAX).map(|place| nic(place, bus)).collect();
             let guest = Ending(Guest::start(&qemu, &tcg(), &spec).await.unwrap());
             match bus {
                 Bus::Root => {

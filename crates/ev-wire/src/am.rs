@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, PoolId, SnapshotId, VmId};
-use ev_core::pool::KnownMembers;
-use ev_core::report::AmReport;
-use ev_core::vm::{Device, DiskConfig, Vm};
+use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, SnapshotId, VmId};
+use ev_types::keys::KnownMembers;
+use ev_types::report::AmReport;
+use ev_types::vm::{Device, DiskConfig, Vm};
 use serde::{Deserialize, Serialize};
 
 /// `am.json` in the VM's state folder: all that an AM needs to start without asking anyone. `evd` replaces it
@@ -101,7 +101,7 @@ pub struct Times {
 }
 
 fn storage_timeout_ms() -> u64 {
-    ev_core::pool::Settings::default().storage_timeout_ms
+    ev_types::troubles::STORAGE_TIMEOUT_MS_DEFAULT
 }
 
 impl Default for Times {

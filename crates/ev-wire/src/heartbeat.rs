@@ -1,6 +1,6 @@
 //! Heartbeats: one small UDP datagram per path and interval, by which hosts tell who is alive and which path works.
 
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::ids::{MemberId, PoolId};
 use uuid::Uuid;
 use zerocopy::byteorder::big_endian::{U16, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

@@ -15,9 +15,9 @@ use std::path::Path;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use ev_core::availability::lease::{HostLease, SignOfLife};
-use ev_core::ids::Generation;
-use ev_core::time::Instant;
+use ev_types::ids::Generation;
+use ev_types::lease::{HostLease, SignOfLife};
+use ev_types::time::Instant;
 use uuid::Uuid;
 use zerocopy::byteorder::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use ev_core::features::FeatureLevel;
+use ev_types::features::FeatureLevel;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 

@@ -4,16 +4,15 @@
 
 use std::fmt;
 
-use ev_core::authority::{Authority, AuthorityChange};
-use ev_core::availability::master::Branch;
-use ev_core::detour;
-use ev_core::features::FeatureLevel;
-use ev_core::ids::{Generation, MemberId, NetworkId, SnapshotId, VmId};
-use ev_core::pool::Continuation;
-use ev_core::pulse::{Heard, Shown};
-use ev_core::report::AmReport;
-use ev_core::troubles::DiskFault;
-use ev_core::vm::Vm;
+use ev_engines::detour;
+use ev_engines::pulse::{Heard, Shown};
+use ev_types::authority::{Authority, AuthorityChange};
+use ev_types::continuation::{Branch, Continuation};
+use ev_types::features::FeatureLevel;
+use ev_types::ids::{Generation, MemberId, NetworkId, SnapshotId, VmId};
+use ev_types::report::AmReport;
+use ev_types::troubles::DiskFault;
+use ev_types::vm::Vm;
 use serde::{Deserialize, Serialize};
 
 use crate::identity::Signature;
@@ -65,11 +64,11 @@ pub enum PeerRequest {
     Dismiss,
     /// To a quorum server, from a host: a supporter needs to know how you are.
     Diagnose,
-    /// Every few seconds, so that members remember each other's pulses ([`ev_core::pulse`]). The answer has the same of the other side.
+    /// Every few seconds, so that members remember each other's pulses ([`ev_engines::pulse`]). The answer has the same of the other side.
     Pulses { heard: Heard },
     /// A host's daemon renews the leases of all its VMs at once. Only the pool master answers with [`PeerResponse::Renewed`].
     Renew(Vec<RenewCall>),
-    /// By which steps the asking host's pool was continued ([`ev_core::pool::PoolState::continued`]). The answer has those of the other side.
+    /// By which steps the asking host's pool was continued (`ev_core::pool::PoolState::continued`). The answer has those of the other side.
     Continued {
         steps: Vec<Continuation>,
         /// The asked host is a member of the asking one's pool, or will be one again. If that pool is newer, the asked host waits for the newer state.
@@ -78,7 +77,7 @@ pub enum PeerRequest {
     },
     /// A quorum server has made a snapshot of the pool's state with this hash. A host that has the same one signs it.
     SignSnapshot { hash: String },
-    /// The uplink of the asking host fails in this network. See [`ev_core::detour`]; the tunnel is named as the asking host sees it.
+    /// The uplink of the asking host fails in this network. See [`ev_engines::detour`]; the tunnel is named as the asking host sees it.
     Detour { network: NetworkId, request: detour::Request },
     /// Give the next data of a disk in a snapshot, from `offset` on.
     SnapshotRead { snapshot: SnapshotId, place: usize, offset: u64 },

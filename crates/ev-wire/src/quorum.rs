@@ -16,7 +16,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::ids::{MemberId, PoolId};
 use serde::{Deserialize, Serialize};
 
 use crate::identity::Fingerprint;

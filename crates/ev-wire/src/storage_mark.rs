@@ -12,7 +12,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::StorageId;
+use ev_types::ids::StorageId;
 
 /// The file with the mark, in the folder of all VMs' states.
 #[must_use]

@@ -1,6 +1,6 @@
 //! Heartbeats: only whole ones of the own pool count.
 
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::ids::{MemberId, PoolId};
 use ev_wire::heartbeat::{Beat, HEARTBEAT_BYTES, Heartbeat, HeartbeatError, HeartbeatKey};
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use ev_core::ids::{MemberId, PoolId};
-use ev_core::pool::{KeyHash, KnownMembers, PoolState};
+use ev_types::ids::{MemberId, PoolId};
+use ev_types::keys::{KeyHash, KnownMembers};
 use ev_wire::identity::{
     Identity, IdentityError, Peer, PoolAuthority, Role, client_config_pinned, create_authority, fingerprint_of_pem,
     new_key_and_request, peer_of_certificates, self_signed, server_config_for, server_name, sign_request,
@@ -132,9 +132,8 @@ fn an_authority_comes_back_from_its_texts() {
 
 /// Knows this one other member of three at most, by its key.
 fn knowing(identity: Identity, member: u64, key: KeyHash, may_be_old: bool) -> Identity {
-    let state =
-        PoolState { next_member: 3, member_keys: [(MemberId(member), vec![key])].into(), ..PoolState::default() };
-    identity.known().set(KnownMembers { may_be_old, ..state.known_members() });
+    let keys = [(MemberId(member), vec![key])].into();
+    identity.known().set(KnownMembers { next_member: 3, keys, may_be_old, ..KnownMembers::default() });
     identity
 }
 

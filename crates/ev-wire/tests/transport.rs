@@ -4,9 +4,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::authority::AuthorityChange;
-use ev_core::features::FeatureLevel;
-use ev_core::ids::{Generation, MemberId, PoolId, VmId};
+use ev_types::authority::AuthorityChange;
+use ev_types::features::FeatureLevel;
+use ev_types::ids::{Generation, MemberId, PoolId, VmId};
 use ev_wire::frame::{Frame, FrameError, FrameKind, PROTOCOL_VERSION};
 use ev_wire::identity::{
     Identity, Peer, PoolAuthority, Role, create_authority, new_key_and_request, server_name, sign_request,

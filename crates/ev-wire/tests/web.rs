@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::ids::{MemberId, PoolId};
 use ev_wire::identity::{
     API_SERVER_NAME, CertificateFault, ForBrowsers, Identity, OwnShown, Peer, Role, WebAuthorityPapers,
     check_certificate, create_authority, new_key_and_request, sign_request, web_authority, web_certificate,

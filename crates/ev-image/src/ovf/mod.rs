@@ -6,7 +6,7 @@ mod read;
 mod tests;
 mod write;
 
-use ev_core::vm::{DISKS_MAX, Firmware, GuestSystem, NICS_MAX, NicModel};
+use ev_types::vm::{DISKS_MAX, Firmware, GuestSystem, NICS_MAX, NicModel};
 
 pub use read::{named_files, read};
 pub use write::{ExportedFile, write};

@@ -1,6 +1,6 @@
 //! Reads an OVF file of any product. Settings that a VM of Evenkeel can't have are ignored.
 
-use ev_core::vm::{DISKS_MAX, Firmware, GuestSystem, NICS_MAX, NicModel};
+use ev_types::vm::{DISKS_MAX, Firmware, GuestSystem, NICS_MAX, NicModel};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 

@@ -1,6 +1,6 @@
 //! Tests that read OVF files of other products, exported ones, and damaged ones.
 
-use ev_core::vm::DiskFormat;
+use ev_types::vm::DiskFormat;
 use proptest::prelude::*;
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Writes an OVF file (DSP0243 1.1) that VMware, VirtualBox and Evenkeel can read.
 
-use ev_core::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
+use ev_types::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
 use quick_xml::escape::escape;
 
 use super::{Machine, OwnSettings};

@@ -3,8 +3,8 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 
 use anyhow::{Context, Result};
-use ev_core::ids::HostId;
 use ev_mirror::{LinkStream, LinkTls};
+use ev_types::ids::HostId;
 use ev_wire::identity::{self, Identity};
 
 /// Connects to the replica, if it listens.

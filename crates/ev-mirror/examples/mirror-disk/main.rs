@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, VmId};
 use ev_mirror::{Disk, DiskEvent, DiskRole, DiskSpec, Gate, Initial, ReplicaOwner};
+use ev_types::ids::{DiskId, Generation, HostId, MemberId, VmId};
 use uuid::Uuid;
 
 use self::ready::Ready;

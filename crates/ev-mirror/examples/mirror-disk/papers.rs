@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use ev_core::ids::{HostId, PoolId};
+use ev_types::ids::{HostId, PoolId};
 use ev_wire::identity::{self, Identity, Peer, Role};
 use uuid::Uuid;
 

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use ev_core::report::{CopyProgress, ReplicaState};
 use ev_mirror::Disk;
+use ev_types::report::{CopyProgress, ReplicaState};
 
 /// The report follows the disk within a twentieth of a second.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);

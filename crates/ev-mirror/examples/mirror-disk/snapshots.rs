@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use ev_core::ids::SnapshotId;
-use ev_core::mirror::{Required, SnapshotMark, Standstill};
+use ev_engines::mirror::{Required, SnapshotMark, Standstill};
 use ev_mirror::{Disk, Filling, FillingState};
+use ev_types::ids::SnapshotId;
 use uuid::Uuid;
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);

@@ -4,10 +4,10 @@ use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use ev_core::ids::Generation;
-use ev_core::mirror::{Health, History, ReplicaInfo};
+use ev_engines::mirror::{Health, History, ReplicaInfo};
 use ev_storage::durable::sync_folder_of;
 use ev_storage::{alone, device};
+use ev_types::ids::Generation;
 
 use super::instance;
 use super::spec::{CreateError, DiskSpec, Initial, ReplicaOwner};

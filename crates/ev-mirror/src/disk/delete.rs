@@ -38,7 +38,7 @@ pub fn delete(spec: &DiskSpec) -> Result<(), DeleteError> {
 mod tests {
     use std::time::Duration;
 
-    use ev_core::ids::{DiskId, MemberId, PoolId, VmId};
+    use ev_types::ids::{DiskId, MemberId, PoolId, VmId};
     use uuid::Uuid;
 
     use super::super::{Disk, Initial};

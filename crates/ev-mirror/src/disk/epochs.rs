@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 
 use super::handle::{CommandError, Disk};
 use super::thread::Command;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ev_core::ids::{Generation, HostId, SnapshotId};
-use ev_core::report::{DiskReport, ReplicaState};
+use ev_types::ids::{Generation, HostId, SnapshotId};
+use ev_types::report::{DiskReport, ReplicaState};
 use rustix::event::{EventfdFlags, eventfd};
 
 use super::link::LinkStream;

@@ -1,6 +1,6 @@
 //! Keeps the instance number of a replica in the run folder, for the next process that opens the replica.
 //!
-//! A partner that knows the number continues without a copy (`ev_core::mirror::Hello::instance`). So a process may use the number of the
+//! A partner that knows the number continues without a copy (`ev_engines::mirror::Hello::instance`). So a process may use the number of the
 //! last one only if no write was lost in between. All of this must hold:
 //!
 //! - The file with the number is there. It is written when the replica begins to take its writes from a coordinator. It is removed when
@@ -117,7 +117,7 @@ fn drawn() -> u64 {
 mod tests {
     use std::time::Duration;
 
-    use ev_core::ids::{DiskId, MemberId, PoolId, VmId};
+    use ev_types::ids::{DiskId, MemberId, PoolId, VmId};
     use uuid::Uuid;
 
     use super::super::spec::ReplicaOwner;

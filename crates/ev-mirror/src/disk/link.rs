@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use ev_core::ids::HostId;
+use ev_types::ids::HostId;
 
 /// A TLS session whose handshake is over.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! One disk of one VM on this host: the thread that serves it, and the handle by which the AM speaks to that thread.
 //!
 //! The thread owns the NBD sockets, the replica, its metadata and the partner's link, all around one io_uring; the
-//! handle sends it commands and reads the last report. Decisions are `ev_core::mirror`'s.
+//! handle sends it commands and reads the last report. Decisions are `ev_engines::mirror`'s.
 
 mod create;
 mod delete;

@@ -1,4 +1,4 @@
-//! What the AM tells a disk about the guest's pauses. `ev_core::mirror::pause` has the rules.
+//! What the AM tells a disk about the guest's pauses. `ev_engines::mirror::pause` has the rules.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Instant;

@@ -15,9 +15,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::{Generation, SnapshotId};
-use ev_core::mirror::{Health, History, RegionMap, ReplicaInfo};
+use ev_engines::mirror::{Health, History, RegionMap, ReplicaInfo};
 use ev_storage::durable::sync_folder_of;
+use ev_types::ids::{Generation, SnapshotId};
 use rustix::fs::{SeekFrom, seek};
 
 use super::spec::{CreateError, DiskSpec, Initial, ReplicaOwner};

@@ -11,7 +11,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use ev_core::mirror::{Health, History, ReplicaInfo};
+use ev_engines::mirror::{Health, History, ReplicaInfo};
 
 use super::spec::DiskSpec;
 use super::{create, instance};

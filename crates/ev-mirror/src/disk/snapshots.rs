@@ -7,7 +7,7 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-use ev_core::mirror::{Required, SnapshotMark, SnapshotRefusal, Standstill};
+use ev_engines::mirror::{Required, SnapshotMark, SnapshotRefusal, Standstill};
 
 use super::handle::{CommandError, Disk};
 use super::thread::Command;

@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::{DiskId, Generation, HostId, PoolId, VmId};
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_types::ids::{DiskId, Generation, HostId, PoolId, VmId};
 
 use super::revert::RevertError;
 use crate::metadata::{self, KeptState};
@@ -46,7 +46,7 @@ pub struct DiskSpec {
     /// up, and another one asked for.
     pub partner_timeout: Duration,
     /// How long the storage of a replica may take for an operation before a record without that replica is asked for. Longer if its flushes
-    /// were slow lately ([`ev_core::flushes::Flushes`]).
+    /// were slow lately ([`ev_engines::flushes::Flushes`]).
     pub storage_timeout: Duration,
 }
 

@@ -5,7 +5,7 @@
 
 use std::io::{self, IoSlice, Read, Write};
 
-use ev_core::mirror::{Message, OpId, Outcome};
+use ev_engines::mirror::{Message, OpId, Outcome};
 
 use super::codec::{
     ACKS_MAX, Decoder, FrameError, Incoming, LinkHello, LinkIdentity, LinkVersion, Refusal, encode, encode_acks,
@@ -281,8 +281,8 @@ fn put(tls: &mut rustls::Connection, head: &[u8], data: &[u8]) -> u64 {
 mod tests {
     use std::sync::Arc;
 
-    use ev_core::ids::{DiskId, Generation, MemberId, PoolId, VmId};
-    use ev_core::mirror::{Durability, Epochs, Extent, Health, Hello, History, ReplicaInfo, Write, WriteKind};
+    use ev_engines::mirror::{Durability, Epochs, Extent, Health, Hello, History, ReplicaInfo, Write, WriteKind};
+    use ev_types::ids::{DiskId, Generation, MemberId, PoolId, VmId};
     use ev_wire::identity::{self, Identity, Peer};
     use uuid::Uuid;
 

@@ -5,9 +5,9 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::{DiskId, HostId, PoolId, VmId};
 use ev_storage::alone;
 use ev_storage::durable::sync_folder_of;
+use ev_types::ids::{DiskId, HostId, PoolId, VmId};
 use rustix::fs::{FlockOperation, flock};
 
 use super::map::MapPage;

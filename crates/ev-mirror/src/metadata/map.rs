@@ -11,8 +11,8 @@
 //! | 28..4092 | 508 words of 64 bits, little-endian: bit `b` of word `w` is region `64 * (508 * page + w) + b` |
 //! | 4092..4096 | CRC-32C of all before |
 
-use ev_core::ids::DiskId;
-use ev_core::mirror::RegionMap;
+use ev_engines::mirror::RegionMap;
+use ev_types::ids::DiskId;
 use zerocopy::byteorder::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 

@@ -24,7 +24,7 @@ pub mod superblock;
 #[cfg(test)]
 mod tests;
 
-pub use ev_core::mirror::{Health, RegionMap};
+pub use ev_engines::mirror::{Health, RegionMap};
 pub use file::{CreateError, LoadedMaps, MetadataFile, OpenError, Slots, UpdateError};
 pub use map::{MapPage, MapPageError};
 pub use store::{MapStore, PageWrite};

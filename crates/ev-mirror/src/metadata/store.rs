@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ev_core::ids::DiskId;
-use ev_core::mirror::{MapWord, RegionMap};
+use ev_engines::mirror::{MapWord, RegionMap};
+use ev_types::ids::DiskId;
 
 use super::file::LoadedMaps;
 use super::{Layout, MapPage, Page};

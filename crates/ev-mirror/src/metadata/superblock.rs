@@ -22,8 +22,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
-use ev_core::mirror::{Health, History, ReplicaInfo};
+use ev_engines::mirror::{Health, History, ReplicaInfo};
+use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
 use uuid::Uuid;
 use zerocopy::byteorder::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

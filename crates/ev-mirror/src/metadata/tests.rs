@@ -3,8 +3,8 @@
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
-use ev_core::mirror::{History, MapWord, ReplicaInfo};
+use ev_engines::mirror::{History, MapWord, ReplicaInfo};
+use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
 use proptest::prelude::*;
 use uuid::Uuid;
 

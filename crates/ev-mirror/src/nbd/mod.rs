@@ -21,7 +21,7 @@ mod tests;
 mod transmission;
 mod wire;
 
-pub use ev_core::mirror::Durability;
+pub use ev_engines::mirror::Durability;
 pub use reply::{Allocation, AllocationExtent, DoneReply, NbdError, ReadReply, StatusReply};
 
 use handshake::Handshake;

@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
-use ev_core::mirror::snapshot::Piece;
+use ev_engines::mirror::snapshot::Piece;
 use rustix::fs::{SeekFrom, seek};
 
 use super::{COPIED_PIECE_BYTES, End, Filling, LOCKED, State, room_left};

@@ -27,10 +27,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use ev_core::ids::SnapshotId;
-use ev_core::mirror::SnapshotMark;
-use ev_core::mirror::room::reserve_bytes;
-use ev_core::mirror::snapshot::Pieces;
+use ev_engines::mirror::SnapshotMark;
+use ev_engines::mirror::room::reserve_bytes;
+use ev_engines::mirror::snapshot::Pieces;
+use ev_types::ids::SnapshotId;
 
 use crate::extent::Extent;
 

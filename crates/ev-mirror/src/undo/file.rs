@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use ev_core::mirror::History;
+use ev_engines::mirror::History;
 use ev_storage::durable::sync_folder_of;
 
 use super::pieces::{self, AHEAD_BYTES_MAX, Pieces};

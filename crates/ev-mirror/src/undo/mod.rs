@@ -27,7 +27,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use ev_core::ids::{DiskId, Generation};
+use ev_types::ids::{DiskId, Generation};
 
 pub use file::UndoFile;
 pub use record::UNDO_BLOCK_BYTES;

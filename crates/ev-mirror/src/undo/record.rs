@@ -32,7 +32,7 @@
 //! A record that fails its checks ends the file: it was not durable, so that its block was not overwritten. If it lies within the flushed length,
 //! the file is damaged instead. That length is written after each flush, so it can be too small, but never too large.
 
-use ev_core::ids::{DiskId, Generation};
+use ev_types::ids::{DiskId, Generation};
 use uuid::Uuid;
 use zerocopy::byteorder::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::FileExt;
 
-use ev_core::ids::{DiskId, Generation};
+use ev_types::ids::{DiskId, Generation};
 use proptest::prelude::*;
 use uuid::Uuid;
 

@@ -4,13 +4,13 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::Generation;
-use ev_core::mirror::{Durability, Epochs, Extent, Health, Hello, History, Message, OpId, ReplicaInfo, WriteKind};
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{Durability, Epochs, Extent, Health, Hello, History, Message, OpId, ReplicaInfo, WriteKind};
 use ev_mirror::buffer::BufferPool;
 use ev_mirror::link::codec::{Decoder, Incoming, LinkHello, LinkIdentity, LinkVersion, Refusal, encode, encode_hello};
 use ev_mirror::metadata::REGION_BYTES_DEFAULT;
 use ev_mirror::{DiskEvent, MarkError};
+use ev_types::ids::Generation;
 
 use crate::client::Client;
 use crate::pair::{A, B, Pair, wait_timeout};
@@ -124,7 +124,7 @@ fn a_peer_that_stops_in_the_middle_or_says_nothing_is_left() {
 fn a_coordinators_message_to_a_coordinator_ends_the_link() {
     let mut pair = alone();
     let extent = Extent { offset: 0, length: 4096 };
-    let write = ev_core::mirror::Write { extent, kind: WriteKind::Data, durability: Durability::AtFlush };
+    let write = ev_engines::mirror::Write { extent, kind: WriteKind::Data, durability: Durability::AtFlush };
     let bytes = bytes_of(&hello(&pair));
     let mut frame = Vec::new();
     let data = encode(&Message::Write { op: OpId(1), write }, &[0x41; 4096], &mut frame).to_vec();

@@ -4,8 +4,8 @@ use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
 use std::time::{Duration, Instant};
 
-use ev_core::report::{Comparison, Difference, DiskReport, ReplicaState};
 use ev_mirror::PutBack;
+use ev_types::report::{Comparison, Difference, DiskReport, ReplicaState};
 
 use super::client::Client;
 use super::pair::{A, B, Pair, Side};
@@ -30,7 +30,7 @@ fn block(side: &Side, offset: u64) -> Vec<u8> {
 }
 
 /// Compares to the end, as fast as it goes.
-fn compare(pair: &Pair, right: Option<ev_core::ids::HostId>) -> Comparison {
+fn compare(pair: &Pair, right: Option<ev_types::ids::HostId>) -> Comparison {
     let before = pair.a.disk().report().comparison;
     pair.a.disk().verify(right, None).unwrap();
     let ended = |report: &DiskReport| has_ended(report) && report.comparison != before;

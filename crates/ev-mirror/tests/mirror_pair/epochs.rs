@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::report::ReplicaState;
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_mirror::{DiskEvent, DiskRole, MarkError};
+use ev_types::report::ReplicaState;
 
 use super::client::Client;
 use super::pair::{A, B, Pair, wait_timeout};

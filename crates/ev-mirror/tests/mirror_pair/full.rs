@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use ev_core::report::ReplicaState;
 use ev_mirror::{Disk, Initial};
+use ev_types::report::ReplicaState;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ev_core::ids::HostId;
-use ev_core::report::ReplicaState;
 use ev_mirror::{Disk, Initial};
+use ev_types::ids::HostId;
+use ev_types::report::ReplicaState;
 
 use super::client::Client;
 use super::pair::{A, B, Pair, wait_timeout};

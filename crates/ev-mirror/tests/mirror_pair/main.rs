@@ -20,12 +20,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use client::Client;
-use ev_core::ids::Generation;
-use ev_core::mirror::{Health, History};
-use ev_core::report::ReplicaState;
+use ev_engines::mirror::{Health, History};
 use ev_mirror::metadata::{MetadataFile, Superblock};
 use ev_mirror::undo::{self, UndoIdentity, UndoPaths};
 use ev_mirror::{Disk, DiskEvent, DiskRole, DiskSpec, Initial, Reverted};
+use ev_types::ids::Generation;
+use ev_types::report::ReplicaState;
 use pair::{A, B, Pair};
 
 const SIZE_BYTES: u64 = 256 << 20;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
-use ev_core::report::DiskReport;
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_mirror::{Disk, DiskEvent, DiskRole, DiskSpec, Gate, Initial, LinkStream, LinkTls, MarkError, ReplicaOwner};
+use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, VmId};
+use ev_types::report::DiskReport;
 use ev_wire::identity::{self, Identity, Peer, PoolAuthority, Role};
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use ev_core::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_mirror::{DiskEvent, Withheld};
 
 use super::client::Client;

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
-use ev_core::ids::{DiskId, Generation};
-use ev_core::mirror::Extent;
+use ev_engines::mirror::Extent;
 use ev_mirror::metadata::UndoMethod;
 use ev_mirror::undo::{self, Undo, UndoIdentity, UndoPaths};
+use ev_types::ids::{DiskId, Generation};
 
 /// Set for a test that runs on such a file system.
 const EXPECTED: &str = "EVENKEEL_EXPECT_REFLINK";

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::SnapshotId;
-use ev_core::mirror::{Required, SnapshotMark, Standstill};
-use ev_core::report::ReplicaState;
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{Required, SnapshotMark, Standstill};
 use ev_mirror::snapshot::{filling_folder, folder};
 use ev_mirror::{Disk, DiskEvent, Filling, FillingState, Initial, RestoreError, SnapshotError};
 use ev_storage::alone;
+use ev_types::ids::SnapshotId;
+use ev_types::report::ReplicaState;
 use uuid::Uuid;
 
 use super::client::Client;

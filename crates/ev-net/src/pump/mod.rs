@@ -26,7 +26,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 
-use ev_core::ids::MacAddress;
+use ev_types::ids::MacAddress;
 use rustix::event::EventfdFlags;
 
 use crate::gate::FrameGate;

@@ -9,18 +9,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use ev_core::ids::MacAddress;
+use ev_types::ids::MacAddress;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
-
-use crate::hold::OutputHold;
-use crate::learned::Learned;
-use crate::tap::Tap;
 
 use super::NicPumpSpec;
 use super::counters::{Shared, add};
 use super::outbound::{Outbound, WhatWasRead};
 use super::stream::{FRAME_BYTES_MAX, FrameReader, FrameWriter, READ_BYTES_MAX};
+use crate::hold::OutputHold;
+use crate::learned::Learned;
+use crate::tap::Tap;
 
 /// Most frames that are read from the TAP before frames of the guest are carried again.
 const BATCH_FRAMES_MAX: usize = 64;

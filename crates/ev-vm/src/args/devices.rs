@@ -1,6 +1,6 @@
 //! Disks, CD-ROM drives, network adapters and the pointer: which ones a guest has, and where they are on its buses.
 
-use ev_core::vm::{Bus, DISKS_MAX, GuestSystem, NICS_MAX, NicModel};
+use ev_types::vm::{Bus, DISKS_MAX, GuestSystem, NICS_MAX, NicModel};
 use serde_json::{Value, json};
 
 use super::{Arguments, DISK_BOOT_INDEX, disk_node, empty_node, nbd_node, nic_name, slot};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use ev_core::ids::MacAddress;
-use ev_core::vm::{Bus, DISKS_MAX, Firmware, NICS_MAX, NicModel};
+use ev_types::ids::MacAddress;
+use ev_types::vm::{Bus, DISKS_MAX, Firmware, NICS_MAX, NicModel};
 
 use super::*;
 use crate::accelerator::WhyNotKvm;

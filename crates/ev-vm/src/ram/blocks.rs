@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use ev_core::time::Instant;
+use ev_types::time::Instant;
 use rustix::fs::SeekFrom;
 
 use super::file::{FileId, RAM_FILE_NAME, RamFile};

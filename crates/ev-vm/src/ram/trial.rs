@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use ev_core::vm::{Firmware, GuestSystem, NicModel};
+use ev_types::vm::{Firmware, GuestSystem, NicModel};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ev_core::ids::MacAddress;
-use ev_core::vm::{Bus, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, NicModel};
+use ev_types::ids::MacAddress;
+use ev_types::vm::{Bus, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, NicModel};
 use ev_vm::accelerator::WhyNotKvm;
 use ev_vm::spec::{DiskSource, FirmwareDisk, NicSource};
 use ev_vm::{Accelerator, BootSource, Guest, GuestPaths, GuestSpec, Qemu, StartState};

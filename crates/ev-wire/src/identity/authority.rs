@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use ev_core::ids::PoolId;
+use ev_types::ids::PoolId;
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,

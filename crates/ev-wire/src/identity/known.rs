@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ev_core::ids::PoolId;
-use ev_core::pool::{Impostor, KeyHash, KnownMembers, MemberKind, Proof};
+use ev_types::ids::PoolId;
+use ev_types::keys::{Impostor, KeyHash, KnownMembers, MemberKind, Proof};
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::WebPkiSupportedAlgorithms;

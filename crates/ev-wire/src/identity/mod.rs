@@ -22,7 +22,7 @@ mod web;
 use std::fmt;
 use std::str::FromStr;
 
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::ids::{MemberId, PoolId};
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use x509_parser::extensions::GeneralName;

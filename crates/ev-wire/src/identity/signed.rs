@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use ev_core::pool::KeyHash;
+use ev_types::keys::KeyHash;
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use rustls::SignatureScheme;
 use serde::{Deserialize, Serialize};
@@ -49,10 +49,11 @@ impl Signature {
 
 #[cfg(test)]
 mod tests {
+    use ev_types::ids::{MemberId, PoolId};
+    use uuid::Uuid;
+
     use super::*;
     use crate::identity::{Peer, Role, create_authority, new_key_and_request, sign_request};
-    use ev_core::ids::{MemberId, PoolId};
-    use uuid::Uuid;
 
     #[test]
     fn a_signature_shows_the_members_key_and_is_of_one_message() {

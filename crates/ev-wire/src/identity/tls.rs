@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use ev_core::ids::PoolId;
-use ev_core::pool::KeyHash;
+use ev_types::ids::PoolId;
+use ev_types::keys::KeyHash;
 use rustls::client::ResolvesClientCert;
 use rustls::crypto::CryptoProvider;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};

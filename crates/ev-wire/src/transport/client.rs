@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use ev_core::features::FeatureLevel;
-use ev_core::ids::{MemberId, PoolId};
+use ev_types::features::FeatureLevel;
+use ev_types::ids::{MemberId, PoolId};
 use rustls::ClientConfig;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::net::TcpStream;

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::ids::PoolId;
-use ev_core::troubles::PathFault;
+use ev_types::ids::PoolId;
+use ev_types::troubles::PathFault;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio::time::timeout;

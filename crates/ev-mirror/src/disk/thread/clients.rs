@@ -4,7 +4,7 @@ use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
 
-use ev_core::mirror::{Durability, Extent, Input, OpId, Write, WriteKind};
+use ev_engines::mirror::{Durability, Extent, Input, OpId, Write, WriteKind};
 
 use super::engine::Engine;
 use super::ring::{self, Tag};
@@ -291,7 +291,7 @@ impl Thread {
             Engine::Replica(_) => self.serve_beside(input),
             Engine::Idle(_) => match input {
                 Input::Read { op, .. } | Input::Write { op, .. } | Input::Flush { op } => {
-                    self.actions.push(ev_core::mirror::Action::Fail { op });
+                    self.actions.push(ev_engines::mirror::Action::Fail { op });
                 }
                 Input::LocalDone { .. }
                 | Input::LocalHashes { .. }
@@ -384,7 +384,7 @@ impl Thread {
     /// Which parts are holes, as far as this host's replica knows and counts.
     fn allocation(&self, extent: Extent) -> Vec<AllocationExtent> {
         let all = |allocation| vec![AllocationExtent { length: extent.length, allocation }];
-        if self.engine.local_state() != ev_core::report::ReplicaState::Online {
+        if self.engine.local_state() != ev_types::report::ReplicaState::Online {
             return all(Allocation::Data);
         }
         super::holes::within(self.store.replica_file(), extent).unwrap_or_else(|_| all(Allocation::Data))

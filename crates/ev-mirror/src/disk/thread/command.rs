@@ -3,9 +3,9 @@
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::{Generation, HostId};
-use ev_core::mirror::{Required, SnapshotMark, Standstill};
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{Required, SnapshotMark, Standstill};
+use ev_types::ids::{Generation, HostId};
 
 use super::super::epochs::MarkError;
 use super::super::link::LinkStream;

@@ -2,9 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use ev_core::ids::HostId;
-use ev_core::mirror::{Extent, Health, Input, OpId, Source, Verified};
-use ev_core::report::Comparison;
+use ev_engines::mirror::{Extent, Health, Input, OpId, Source, Verified};
+use ev_types::ids::HostId;
+use ev_types::report::Comparison;
 
 use super::super::spec::DiskRole;
 use super::Thread;

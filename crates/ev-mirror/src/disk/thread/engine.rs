@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use ev_core::ids::{Generation, HostId};
-use ev_core::mirror::{
+use ev_engines::mirror::{
     Action, BlockHash, Coordinator, Input, LocalReplica, Message, OpId, Record, Replica, ReplicaInput, Required, Room,
 };
-use ev_core::report::ReplicaState;
-use ev_core::time::Instant;
+use ev_types::ids::{Generation, HostId};
+use ev_types::report::ReplicaState;
+use ev_types::time::Instant;
 
 /// What both engines are told.
 pub enum Told {

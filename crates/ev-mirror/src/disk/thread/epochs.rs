@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::time::Instant;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::mirror::{Action, Health, Input, LocalIo, MarkRefusal, Message, OpId, ReplicaInput, Write, WriteKind};
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{Action, Health, Input, LocalIo, MarkRefusal, Message, OpId, ReplicaInput, Write, WriteKind};
 
 use super::clients::Verdict;
 use super::engine::Engine;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ev_core::mirror::{Durability, Extent, LocalIo, Message, OpId, ReadFrom, Write, WriteKind};
+use ev_engines::mirror::{Durability, Extent, LocalIo, Message, OpId, ReadFrom, Write, WriteKind};
 
 use super::engine::{Engine, Told};
 use super::ring::Tag;

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use ev_core::mirror::{MapWord, ReplicaInfo};
+use ev_engines::mirror::{MapWord, ReplicaInfo};
 
 use super::Thread;
 use super::engine::Told;

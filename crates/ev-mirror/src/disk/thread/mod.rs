@@ -35,9 +35,9 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ev_core::ids::Generation;
-use ev_core::mirror::{Action, Coordinator, Input, Message, OpId, Replica, ReplicaInput, Settings};
-use ev_core::report::{Comparison, DiskReport};
+use ev_engines::mirror::{Action, Coordinator, Input, Message, OpId, Replica, ReplicaInput, Settings};
+use ev_types::ids::Generation;
+use ev_types::report::{Comparison, DiskReport};
 use ev_wire::lease::boot_time;
 
 pub use self::command::Command;
@@ -110,7 +110,7 @@ pub struct Thread {
     store: Store,
     engine: Engine,
     /// Whose replica this is, while it is one.
-    coordinator: Option<ev_core::ids::HostId>,
+    coordinator: Option<ev_types::ids::HostId>,
     /// The newest role asked for; `role_set` once the engine has it.
     role: Option<(Generation, DiskRole)>,
     role_set: bool,
@@ -465,7 +465,7 @@ impl Thread {
         Ok(())
     }
 
-    fn take_local(&mut self) -> ev_core::mirror::LocalReplica {
+    fn take_local(&mut self) -> ev_engines::mirror::LocalReplica {
         let placeholder = Engine::Idle(Box::new(self.engine.local().clone()));
         std::mem::replace(&mut self.engine, placeholder).into_local()
     }

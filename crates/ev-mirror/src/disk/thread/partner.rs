@@ -5,8 +5,8 @@ use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
-use ev_core::ids::HostId;
-use ev_core::mirror::{Hello, Message, OpId};
+use ev_engines::mirror::{Hello, Message, OpId};
+use ev_types::ids::HostId;
 
 use super::super::link::{LinkStream, LinkTls};
 use super::super::spec::{DiskEvent, DiskRole, DiskSpec};

@@ -1,9 +1,9 @@
-//! Carries out what `ev_core::mirror::pause` decides about the guest's writes and flushes.
+//! Carries out what `ev_engines::mirror::pause` decides about the guest's writes and flushes.
 
 use std::sync::mpsc::SyncSender;
 
-use ev_core::mirror::pause::{PauseAction, Pauses};
-use ev_core::mirror::{Input, OpId};
+use ev_engines::mirror::pause::{PauseAction, Pauses};
+use ev_engines::mirror::{Input, OpId};
 
 use super::clients::Verdict;
 use super::engine::Engine;

@@ -14,9 +14,9 @@ use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant};
 
-use ev_core::mirror::room::reserve_bytes;
-use ev_core::mirror::{OpId, ReplicaInput, Room};
-use ev_core::report::MissingRoom;
+use ev_engines::mirror::room::reserve_bytes;
+use ev_engines::mirror::{OpId, ReplicaInput, Room};
+use ev_types::report::MissingRoom;
 
 use super::Thread;
 use super::engine::{Engine, Told};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
-use ev_core::mirror::{Health, Input, Required, SnapshotMark, SnapshotRefusal, Standstill, Write};
+use ev_engines::mirror::{Health, Input, Required, SnapshotMark, SnapshotRefusal, Standstill, Write};
 
 use super::engine::Engine;
 use super::local::Stage;

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 
-use ev_core::ids::Generation;
-use ev_core::mirror::{Extent, Geometry, Health, LocalReplica, MapWord, RegionLog, ReplicaInfo};
+use ev_engines::mirror::{Extent, Geometry, Health, LocalReplica, MapWord, RegionLog, ReplicaInfo};
+use ev_types::ids::Generation;
 
 use super::super::spec::{DiskSpec, OpenError, ReplicaOwner};
 use super::super::{create, instance};

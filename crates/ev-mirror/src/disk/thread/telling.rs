@@ -1,7 +1,7 @@
 //! What the disk's thread tells the Availability Manager: wishes for the record, troubles, and the report.
 
-use ev_core::mirror::{Trouble, Wish};
-use ev_core::report::DiskReport;
+use ev_engines::mirror::{Trouble, Wish};
+use ev_types::report::DiskReport;
 
 use super::super::instance;
 use super::engine::Engine;

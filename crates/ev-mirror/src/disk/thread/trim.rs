@@ -1,6 +1,6 @@
 //! Carries out a guest's TRIM only if no host has to write for it. NBD allows a server to ignore a TRIM.
 
-use ev_core::mirror::{Durability, Extent, OpId, WriteKind};
+use ev_engines::mirror::{Durability, Extent, OpId, WriteKind};
 
 use super::Thread;
 use super::clients::Verdict;

@@ -2,12 +2,12 @@
 
 use std::collections::VecDeque;
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::{Generation, SnapshotId};
-use ev_core::mirror::{
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{
     BlockHash, CopyKind, Durability, Extent, Message, OpId, Outcome, ReadFrom, RegionMap, Room, SnapshotMark, Write,
     WriteKind,
 };
+use ev_types::ids::{Generation, SnapshotId};
 use uuid::Uuid;
 use zerocopy::byteorder::little_endian::U64;
 use zerocopy::{FromBytes, Immutable, KnownLayout, Unaligned};

@@ -1,6 +1,6 @@
 //! Messages to bytes.
 
-use ev_core::mirror::{
+use ev_engines::mirror::{
     CopyKind, Durability, Extent, Message, OpId, Outcome, ReadFrom, RegionMap, Room, SnapshotMark, Write, WriteKind,
 };
 use zerocopy::{Immutable, IntoBytes};

@@ -1,7 +1,7 @@
 //! The first message in each direction, and whether the two sides can work together.
 
-use ev_core::ids::{DiskId, Generation, MemberId, PoolId, VmId};
-use ev_core::mirror::{Epochs, Health, Hello, History, ReplicaInfo};
+use ev_engines::mirror::{Epochs, Health, Hello, History, ReplicaInfo};
+use ev_types::ids::{DiskId, Generation, MemberId, PoolId, VmId};
 use uuid::Uuid;
 use zerocopy::byteorder::little_endian::{U16, U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};

@@ -1,4 +1,4 @@
-//! Frames of the partner link: the messages of `ev_core::mirror` and the data that belongs to them, as bytes.
+//! Frames of the partner link: the messages of `ev_engines::mirror` and the data that belongs to them, as bytes.
 //!
 //! There is no socket here. To send: [`encode`] appends to a buffer and returns the data to be sent after it. To
 //! receive: put bytes into [`Decoder::space`], say so by [`Decoder::received`], take frames from [`Decoder::next`];

@@ -1,11 +1,11 @@
 //! The link's frames: there and back, in parts, cut, changed, and hellos that do not fit.
 
-use ev_core::checkpoint::{Epoch, Session};
-use ev_core::ids::{DiskId, Generation, MemberId, PoolId, SnapshotId, VmId};
-use ev_core::mirror::{
+use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::mirror::{
     CopyKind, Durability, Epochs, Extent, Health, Hello, History, Message, OpId, Outcome, ReadFrom, RegionMap,
     ReplicaInfo, Room, SnapshotMark, Write, WriteKind,
 };
+use ev_types::ids::{DiskId, Generation, MemberId, PoolId, SnapshotId, VmId};
 use proptest::prelude::*;
 use uuid::Uuid;
 

@@ -4,9 +4,9 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
-use ev_core::ids::{DiskId, MemberId, PoolId, VmId};
-use ev_core::mirror::History;
+use ev_engines::mirror::History;
 use ev_storage::{alone, device};
+use ev_types::ids::{DiskId, MemberId, PoolId, VmId};
 use tempfile::TempDir;
 use uuid::Uuid;
 
