@@ -19,25 +19,25 @@ use ev_vm::{Accelerator, Qemu, QemuInfo, QemuUser, Version, ram};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use crate::boot;
 use crate::config::Config;
 use crate::desk::Desk;
 use crate::exports::Exports;
-use crate::facts::Machine;
 use crate::feed::Feed;
-use crate::guest_support::GuestSupport;
+use crate::host::boot;
+use crate::host::facts::Machine;
+use crate::host::guest_support::GuestSupport;
+use crate::host::own_files;
+use crate::host::storage::Storage;
+use crate::host::uids::Users;
 use crate::http::once::Answers;
 use crate::images::Images;
 use crate::library::Library;
 use crate::ops::images::Staged;
 use crate::ops::library::Upload;
-use crate::own_files;
 use crate::pool::member::Member;
 use crate::pool::papers::{MemberFile, PapersFolder};
 use crate::pool::reports::Kept;
-use crate::storage::Storage;
 use crate::unfinished::Unfinished;
-use crate::users::Users;
 use crate::vms::load::Load;
 use crate::vms::old_data::MissingDrives;
 use crate::vms::storages::Found;
@@ -140,7 +140,7 @@ impl App {
             load: Load::default(),
             missing_drives: MissingDrives::default(),
             desk: Desk::default(),
-            audit: crate::audit::start(&config).context("cannot start the audit trail")?,
+            audit: crate::host::audit::start(&config).context("cannot start the audit trail")?,
             member: watch::Sender::new(None),
             start_member,
             trouble: Mutex::default(),

@@ -16,10 +16,10 @@ use ev_vm::control_group;
 use ev_vm::{Accelerator, Qemu, ram};
 
 use crate::config::{Config, ConfigError};
-use crate::facts::Machine;
+use crate::host::facts::Machine;
+use crate::host::uids::Users;
+use crate::host::{firewall, guest_support};
 use crate::uplinks::manager;
-use crate::users::Users;
-use crate::{firewall, guest_support};
 
 /// Tells Linux at its next start to have control groups of version 2 only.
 const UNIFY_CONTROL_GROUPS: &str = "echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX systemd.unified_cgroup_hierarchy=1\"' > \

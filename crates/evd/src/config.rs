@@ -7,10 +7,12 @@ use std::path::{Path, PathBuf};
 use ev_core::pool::NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
-use crate::users;
+use crate::host::uids;
 
 /// Where the configuration is looked for when `--config` is not given.
 pub const DEFAULT_PATH: &str = "/etc/evenkeel/evd.toml";
+/// How the names of bridges begin that Evenkeel chooses.
+pub const BRIDGE_PREFIX: &str = "evbr-";
 /// HTTPS API.
 pub const API_PORT: u16 = 7411;
 /// Raft, reports of AMs, library files (mutual TLS).
@@ -123,7 +125,7 @@ fn qemu_user() -> String {
     "evenkeel".to_owned()
 }
 fn first_user_id() -> u32 {
-    users::FIRST
+    uids::FIRST
 }
 
 /// Why a configuration file can't be used.
@@ -147,8 +149,8 @@ pub enum ConfigError {
     SamePort(u16),
     #[error(
         "first_user_id {first} cannot be used: {count} numbers from there on must be free for Evenkeel. Leave it out, which means {}, or give one from {USER_ID_MIN} on",
-        users::FIRST,
-        count = users::COUNT
+        uids::FIRST,
+        count = uids::COUNT
     )]
     BadFirstUserId { first: u32 },
     #[error("{key} is a relative path: give an absolute one")]
@@ -191,7 +193,7 @@ impl Config {
         if self.api_port == self.peer_port {
             return Err(ConfigError::SamePort(self.api_port));
         }
-        if !(USER_ID_MIN..=USER_ID_MAX - users::COUNT).contains(&self.first_user_id) {
+        if !(USER_ID_MIN..=USER_ID_MAX - uids::COUNT).contains(&self.first_user_id) {
             return Err(ConfigError::BadFirstUserId { first: self.first_user_id });
         }
         if !self.state_dir.is_absolute() {

@@ -10,8 +10,8 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{PoolState, Refusal, Session, SignInCode, User};
 use tokio::sync::Semaphore;
 
-use crate::clock::unix_ms_now;
 use crate::errors::internal;
+use crate::host::clock::unix_ms_now;
 use crate::pool::refusals;
 
 /// Most that wait. Others are told to come back.

@@ -26,7 +26,7 @@ use tokio::sync::{Mutex, oneshot};
 
 use crate::check;
 use crate::config::Config;
-use crate::facts::{Machine, available_mib};
+use crate::host::facts::{Machine, available_mib};
 
 /// Most bytes that one program may print.
 const PRINTED_BYTES_MAX: u64 = 16 << 20;

@@ -22,7 +22,7 @@ use line::Line;
 use steps::{MINUTE_S, Steps};
 
 use crate::between_hosts::HistoryNews;
-use crate::clock::timestamp;
+use crate::host::clock::timestamp;
 
 /// A sample is also valid for up to this number of missed seconds before it. Reports of Availability Managers are valid for longer.
 const MISSED_S_MAX: u64 = 2;

@@ -1,34 +1,26 @@
 //! `evd`: the control plane of one host.
 
 mod app;
-mod audit;
 mod background;
 mod between_hosts;
-mod boot;
 mod check;
-mod clock;
 mod config;
 mod desk;
 mod diagnose;
 mod errors;
 mod exports;
-mod facts;
 mod feed;
-mod firewall;
-mod guest_support;
 mod history;
+mod host;
 mod http;
 mod images;
 mod library;
 mod ops;
-mod own_files;
 mod pool;
 mod remote;
 mod start;
-mod storage;
 mod unfinished;
 mod uplinks;
-mod users;
 mod vms;
 
 use std::path::PathBuf;

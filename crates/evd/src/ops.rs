@@ -70,8 +70,8 @@ use ev_core::ids::VmId;
 use ev_core::pool::{Author, Command, Outcome, PoolState};
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
 use crate::errors::internal;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 
 /// Does something to its end, even if the client that asked for it goes away.

@@ -25,8 +25,8 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::clock;
 use crate::errors::internal;
+use crate::host::clock;
 use crate::http::web_pages::{PASSED_ON_FOR, SENT_BY_PAGE};
 use crate::pool::member::Member;
 

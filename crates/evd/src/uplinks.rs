@@ -37,7 +37,7 @@ use tokio::time::MissedTickBehavior;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::clock;
+use crate::host::clock;
 use crate::pool::heartbeats::Path;
 use crate::pool::member::Member;
 use crate::vms::{files, process};

@@ -7,7 +7,7 @@ use ev_core::features::FeatureLevel;
 use ev_core::pool::{AuditMark, Command};
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 
 /// How often it is looked.

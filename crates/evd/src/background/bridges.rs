@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::app::App;
+use crate::host::firewall;
 use crate::pool::member::Member;
-use crate::{firewall, uplinks};
+use crate::uplinks;
 
 /// Time between two looks. Each one starts up to three programs.
 const INTERVAL: Duration = Duration::from_secs(20);

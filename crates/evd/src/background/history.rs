@@ -9,8 +9,8 @@ use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_core::vm::Vm;
 
 use crate::between_hosts::{HistoryNews, ListHistoryHere};
-use crate::clock::unix_ms_now;
 use crate::history::Sample;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::remote;
 

@@ -16,7 +16,7 @@ use tokio::time::MissedTickBehavior;
 use uuid::Uuid;
 
 use crate::app::App;
-use crate::clock;
+use crate::host::clock;
 use crate::pool::alone;
 use crate::pool::member::Member;
 

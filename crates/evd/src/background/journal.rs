@@ -15,7 +15,7 @@ use ev_storage::durable;
 use tokio::sync::oneshot;
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::ops::view;
 use crate::pool::member::Member;
 

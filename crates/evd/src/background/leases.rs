@@ -14,7 +14,7 @@ use ev_wire::peer::{PeerRequest, PeerResponse, RenewAnswer, RenewCall};
 use tokio::time::MissedTickBehavior;
 
 use crate::app::App;
-use crate::clock;
+use crate::host::clock;
 use crate::pool::member::Member;
 use crate::pool::peer;
 

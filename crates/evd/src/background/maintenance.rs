@@ -6,7 +6,7 @@ use std::time::Duration;
 use ev_core::maintenance::Steps;
 use ev_core::pool::Author;
 
-use crate::clock;
+use crate::host::clock;
 use crate::ops::maintenance::Known;
 use crate::pool::member::Member;
 

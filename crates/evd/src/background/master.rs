@@ -16,7 +16,7 @@ use ev_wire::peer::{DirectedVm, Directive, RenewAnswer, RenewCall};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::clock;
+use crate::host::clock;
 use crate::pool::branch;
 use crate::pool::master::{Engine, Question};
 use crate::pool::member::Member;

@@ -11,7 +11,7 @@ use ev_notify::{Delivered, Message, PATIENCE};
 use tokio::task::JoinSet;
 
 use crate::app::App;
-use crate::clock;
+use crate::host::clock;
 use crate::pool::member::Member;
 use crate::pool::receivers::tell;
 

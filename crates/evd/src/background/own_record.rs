@@ -7,7 +7,7 @@ use ev_core::features::FeatureLevel;
 use ev_core::pool::Command;
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::pool::record::own_record;
 

@@ -10,7 +10,7 @@ use ev_core::troubles::{BadPath, PathFault};
 use ev_wire::transport::PathTrial;
 use futures::future::join_all;
 
-use crate::clock;
+use crate::host::clock;
 use crate::pool::heartbeats::SILENCE;
 use crate::pool::member::Member;
 

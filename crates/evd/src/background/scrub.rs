@@ -10,7 +10,7 @@ use ev_core::scrub::{SCRUB_BYTES_PER_S, due};
 use ev_wire::am::{AmAnswer, AmCall};
 
 use crate::app::App;
-use crate::clock;
+use crate::host::clock;
 use crate::vms::{files, process};
 
 /// How often it looks. One that is under way is not begun again.

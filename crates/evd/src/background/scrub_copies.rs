@@ -11,7 +11,7 @@ use ev_core::pool::{Author, Command, SnapshotChange};
 use ev_core::scrub::copies::{self, Step};
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::ops::{Call, snapshots};
 use crate::pool::member::Member;
 

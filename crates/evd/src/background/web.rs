@@ -6,7 +6,7 @@ use std::time::Duration;
 use ev_core::pool::{Author, Web};
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::pool::web;
 

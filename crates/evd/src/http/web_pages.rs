@@ -16,7 +16,7 @@ use ev_core::pool::PoolState;
 use super::Door;
 use super::answer::Instead;
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::ops::audit;
 
 /// The address of the client for whom another host passes a request on. It is ignored in requests of others.

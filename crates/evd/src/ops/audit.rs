@@ -9,9 +9,9 @@ use jiff::Timestamp;
 
 use super::Call;
 use crate::app::App;
-use crate::audit::view;
 use crate::between_hosts::{ListAuditHere, VerifyAuditHere};
 use crate::errors::internal;
+use crate::host::audit::view;
 use crate::remote;
 
 const NEWEST_MAX: usize = 10_000;

@@ -11,8 +11,8 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::{Call, receivers};
-use crate::clock::{timestamp, unix_ms_now};
 use crate::errors::refuse;
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::web::{self, Key};
 
 /// Every member keeps it in the pool state.

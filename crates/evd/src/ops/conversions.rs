@@ -8,7 +8,7 @@ use ev_core::jobs::{Answer, Conversion, Converts, Look};
 use uuid::Uuid;
 
 use super::Call;
-use crate::clock;
+use crate::host::clock;
 
 /// How often the pool master asks a host how far a conversion is.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,7 +5,7 @@ use ev_api::vm::{DeletedVmView, Done, VmRestore, VmView};
 use ev_core::pool::{Command, DeletedVm, PoolState};
 
 use super::{Call, resolve, vms};
-use crate::clock::timestamp;
+use crate::host::clock::timestamp;
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<DeletedVmView>, ApiError> {

@@ -17,8 +17,8 @@ use ev_storage::{alone, device, folder, look};
 
 use super::{Call, resolve, storages};
 use crate::between_hosts::{FoundDisk, LookAtDisk};
-use crate::clock::timestamp;
 use crate::errors::{internal, lacking, refuse};
+use crate::host::clock::timestamp;
 use crate::pool::member::Member;
 use crate::remote;
 

@@ -9,7 +9,7 @@ use ev_core::access::{Action, Object, may};
 use ev_core::pool::{Alert, AlertKind, Author, Causes, Event, EventKind, PoolState};
 
 use super::{Call, view};
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 
 /// Longest that a question for new events is kept open.
 const WAIT_S_MAX: u64 = 30;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::Call;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 
 /// How long a start waits for the second replica of a new firmware disk. It has half a megabyte.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);

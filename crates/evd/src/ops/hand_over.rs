@@ -11,8 +11,8 @@ use ev_core::pool::{self, Author, Command, Refusal, Session};
 
 use super::new_session::NewSession;
 use super::{Call, audit, sign_in};
-use crate::clock::unix_ms_now;
 use crate::desk::OneTimeCode;
+use crate::host::clock::unix_ms_now;
 use crate::pool::refusals;
 use crate::pool::secrets::hash;
 

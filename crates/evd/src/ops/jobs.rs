@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use super::{Call, compare, device_work, events, exports, images, revert, snapshots, view, vms};
 use crate::between_hosts::Export;
-use crate::clock::{timestamp, unix_ms_now};
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;
 
 /// Begins a job, with the command that brings it about; without one, the pool master does the work. Returns the job's number.

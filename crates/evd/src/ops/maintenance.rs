@@ -19,8 +19,8 @@ use ev_core::vm::Level;
 
 use super::pool::who_works;
 use super::{Call, link_speed, resolve};
-use crate::clock::{timestamp, unix_ms_now};
 use crate::errors::refuse;
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;
 
 /// What the pool master knows of the pool now.

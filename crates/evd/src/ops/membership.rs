@@ -9,7 +9,7 @@ use ev_api::{ApiError, VersionView};
 use super::{Call, to_the_end};
 use crate::app::App;
 use crate::between_hosts::{JoinAnswer, JoinRequest};
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::{alone, create, join};
 
 pub async fn create(app: Arc<App>, request: PoolCreate) -> Result<PoolCreated, ApiError> {

@@ -18,8 +18,8 @@ use uuid::Uuid;
 
 use super::{Call, resolve};
 use crate::between_hosts::{CheckUplink, Uplink};
-use crate::clock::unix_ms_now;
 use crate::errors::{internal, refuse};
+use crate::host::clock::unix_ms_now;
 use crate::pool::create::default_bridge;
 use crate::pool::heartbeats::SILENCE;
 use crate::pool::member::Member;

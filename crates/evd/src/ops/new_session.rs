@@ -7,8 +7,8 @@ use ev_core::features::FeatureLevel;
 use ev_core::pool::Session;
 
 use super::Call;
-use crate::clock::{timestamp, unix_ms_now};
 use crate::desk::OneTimeCode;
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::secrets::{fingerprint, hash, secret};
 
 pub struct NewSession {

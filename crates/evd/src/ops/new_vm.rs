@@ -16,8 +16,8 @@ use ev_core::vm::{
 use uuid::Uuid;
 
 use super::{Call, devices, disk_places, firmware, placement, resolve};
-use crate::clock::unix_ms_now;
 use crate::errors::refuse;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

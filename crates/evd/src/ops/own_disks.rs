@@ -5,7 +5,7 @@ use ev_core::features::FeatureLevel;
 use ev_core::pool::PoolState;
 use ev_core::vm::{DiskConfig, Vm};
 
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::refusals;
 
 /// What happens if such a file or device lacks writes.

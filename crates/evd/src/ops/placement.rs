@@ -11,7 +11,7 @@ use ev_core::processor::{self, ModelError};
 use ev_core::vm::Vm;
 use ev_vm::qemu::machine_version;
 
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

@@ -23,8 +23,8 @@ use super::ask_am::{ask_am, wrong_answer};
 use super::{Call, jobs, resolve};
 use crate::app::App;
 use crate::between_hosts::RevertVmHere;
-use crate::clock::timestamp;
 use crate::errors::{internal, refuse};
+use crate::host::clock::timestamp;
 use crate::pool::member::Member;
 use crate::remote;
 

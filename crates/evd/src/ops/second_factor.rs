@@ -7,9 +7,9 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{Author, Command, FactorChange, Refusal, Sealed, SecondFactor, SignInCode, User};
 
 use super::{Call, receivers, sign_in};
-use crate::clock::unix_ms_now;
 use crate::desk::OneTimeCode;
 use crate::errors::{internal, refuse};
+use crate::host::clock::unix_ms_now;
 use crate::pool::receivers::opened;
 use crate::pool::refusals;
 

@@ -11,9 +11,9 @@ use ev_core::pool::{Author, Command, NAME_BYTES_MAX, Sealed, Session, SignInCode
 
 use super::new_session::NewSession;
 use super::{Call, audit, receivers, second_factor, users};
-use crate::clock::unix_ms_now;
 use crate::desk::{OneTimeCode, wrong_password};
 use crate::errors::{internal, lacking, refuse};
+use crate::host::clock::unix_ms_now;
 use crate::pool::receivers::opened;
 use crate::pool::secrets::{hash, secret};
 

@@ -32,8 +32,8 @@ pub use take::carry_out as carry_out_take;
 use super::ask_am::check_manager;
 use super::{Call, device_work, jobs, moves, resolve};
 use crate::between_hosts::NewCopiesFor;
-use crate::clock::timestamp;
 use crate::errors::refuse;
+use crate::host::clock::timestamp;
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

@@ -8,7 +8,7 @@ use ev_core::access::{Caller, SignIn};
 use ev_core::pool::{Command, Invitation, PoolState, User};
 
 use super::{Call, audit, roles, sign_in};
-use crate::clock::{timestamp, unix_ms_now};
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::refusals;
 use crate::pool::secrets::{fingerprint, hash, secret};
 

@@ -9,7 +9,7 @@ use ev_core::pool::{self, Causes, Member, PoolState, Story};
 
 pub use vm::{disk_views, nic_model, vm_view};
 
-use crate::clock::timestamp;
+use crate::host::clock::timestamp;
 
 #[must_use]
 pub fn event(state: &PoolState, event: &pool::Event) -> EventView {

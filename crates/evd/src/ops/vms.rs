@@ -15,8 +15,8 @@ use uuid::Uuid;
 
 use super::own_disks::{self, Outdated};
 use super::{Call, firmware, images, jobs, labels, new_disks, new_vm, placement, reserve, resolve, view};
-use crate::clock::unix_ms_now;
 use crate::errors::refuse;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {

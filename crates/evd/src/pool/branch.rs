@@ -8,7 +8,7 @@ use ev_core::pool::{Event, EventKind, PoolState};
 use ev_core::vm::Vm;
 
 use super::member::Member;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 
 /// `None`: another host was the last one that continued alone, or none has.
 pub fn own(member: &Member) -> Option<Branch> {

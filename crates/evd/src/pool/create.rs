@@ -21,15 +21,14 @@ use super::record::own_record;
 use super::secrets::{API_TOKEN_VALID_S, fingerprint, hash, rights, secret};
 use super::web;
 use crate::app::App;
-use crate::clock::timestamp;
+use crate::config::BRIDGE_PREFIX;
 use crate::errors::internal;
+use crate::host::clock::timestamp;
 
 /// How long the first election may take.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name of the network that a new pool has.
 const FIRST_NETWORK: &str = "vm";
-/// How the names of bridges begin that Evenkeel chooses.
-pub const BRIDGE_PREFIX: &str = "evbr-";
 /// Linux takes names of interfaces up to this length.
 const INTERFACE_BYTES_MAX: usize = 15;
 

@@ -13,7 +13,7 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::clock;
+use crate::host::clock;
 pub use ear::Ear;
 
 /// Between two heartbeats on one path.

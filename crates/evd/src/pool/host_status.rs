@@ -8,7 +8,7 @@ use ev_core::availability::master::Storage;
 use super::member::Member;
 use super::reports::{Heard, HostStatus};
 use crate::app::App;
-use crate::{clock, facts, guest_support};
+use crate::host::{clock, facts, guest_support};
 
 /// Of this host, now.
 pub async fn here(app: &App, member: &Member) -> HostStatus {

@@ -35,8 +35,8 @@ use super::record::own_record;
 use super::{refusals, secrets};
 use crate::app::App;
 use crate::between_hosts::{AdmitHost, JoinAnswer, JoinRequest};
-use crate::clock::unix_ms_now;
 use crate::errors::internal;
+use crate::host::clock::unix_ms_now;
 
 /// How long the pool may take to bring a new member up to date.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(60);

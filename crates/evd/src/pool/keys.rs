@@ -26,8 +26,8 @@ use super::papers::{PapersError, Renewals, SharedKeys};
 use super::{seal, secrets, web};
 use crate::app::App;
 use crate::between_hosts::{ShowKeysHere, TakeKeys};
-use crate::clock::unix_ms_now;
 use crate::errors::internal;
+use crate::host::clock::unix_ms_now;
 use crate::remote;
 
 /// How long another host may take to answer.

@@ -23,8 +23,8 @@ use super::looked::Looked;
 use super::master::MasterHandle;
 use super::refusals;
 use super::reports::Live;
-use crate::clock;
 use crate::history::History;
+use crate::host::clock;
 use crate::library::Library;
 use crate::uplinks::UplinksHandle;
 

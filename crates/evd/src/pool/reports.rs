@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::clock;
+use crate::host::clock;
 
 /// A report that is older says nothing about now.
 pub const FRESH: Duration = Duration::from_secs(3);

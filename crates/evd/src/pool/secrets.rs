@@ -6,8 +6,8 @@ use ev_core::access::Grant;
 use ev_core::pool::TokenRights;
 use uuid::Uuid;
 
-use crate::clock::unix_ms_now;
 use crate::errors::internal;
+use crate::host::clock::unix_ms_now;
 
 /// How long a token for the API is valid unless somebody says otherwise: 90 days.
 pub const API_TOKEN_VALID_S: u64 = 90 * 24 * 3600;

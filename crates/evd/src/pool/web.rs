@@ -13,8 +13,8 @@ use ev_wire::identity::{ForBrowsers, OwnShown, WebAuthorityPapers, read_certific
 use super::create::papers_fault;
 use super::member::Member;
 use crate::app::App;
-use crate::clock::unix_ms_now;
 use crate::errors::{internal, refuse};
+use crate::host::clock::unix_ms_now;
 
 /// How long a new authority takes to be in this host's copy of the state.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);

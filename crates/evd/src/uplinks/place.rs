@@ -96,7 +96,7 @@ impl Place {
         run_dir: &Path,
         (state, me): (&PoolState, HostId),
     ) -> Result<Self, LinksError> {
-        let (now, uplink) = (crate::clock::now(), plan.uplink());
+        let (now, uplink) = (crate::host::clock::now(), plan.uplink());
         let ports = found_ports(links, &plan.bridge, &uplink, (state, me)).await?;
         if ports.iter().any(|port| *port != Port::Uplink) {
             tracing::info!(network = plan.name, ?ports, "this host's bridge is connected through a tunnel already");
@@ -318,7 +318,7 @@ impl Place {
     /// Gives the bridge the ports that it should have. Returns `true` if the guests are now connected through another
     /// port. Then they must be announced to the network.
     pub async fn settle(&mut self, links: &Links, state: &PoolState, me: HostId) -> bool {
-        let now = crate::clock::now();
+        let now = crate::host::clock::now();
         if self.is_settled() || self.not_before.is_some_and(|time| now < time) {
             return false;
         }

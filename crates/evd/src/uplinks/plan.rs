@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 use ev_core::ids::{HostId, NetworkId};
 use ev_core::pool::{MTU_DEFAULT, PoolState};
 
+use crate::config::BRIDGE_PREFIX;
 use crate::config::Config;
-use crate::pool::create::BRIDGE_PREFIX;
 
 /// How this host connects one network.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use ev_core::vm::Vm;
 use ev_wire::am::{AmConfig, MemberEndpoint, Times, Turns};
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 
 /// What the AM of `vm` on this host is to know.

@@ -25,10 +25,10 @@ use serde::{Deserialize, Serialize};
 use super::files;
 use super::snapshot_sizes::Sizes;
 use crate::app::App;
+use crate::host::storage::Away;
+use crate::host::storage::Storage;
 use crate::pool::member::Member;
 use crate::pool::reports::Kept;
-use crate::storage::Away;
-use crate::storage::Storage;
 
 /// How often the folders are looked at.
 const INTERVAL: Duration = Duration::from_secs(3);

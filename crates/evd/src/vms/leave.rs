@@ -14,7 +14,7 @@ use ev_wire::am::{AmAnswer, AmCall};
 
 use super::vm::Work;
 use super::{files, kept, process};
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 
 /// The pool state must say for this long, while it is up to date, that this host has no part in the VM.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);

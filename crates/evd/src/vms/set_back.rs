@@ -18,7 +18,7 @@ use ev_storage::{durable, folder};
 use ev_wire::storage_mark;
 
 use crate::app::App;
-use crate::clock::unix_ms_now;
+use crate::host::clock::unix_ms_now;
 use crate::pool::looked::Looked;
 use crate::pool::member::Member;
 

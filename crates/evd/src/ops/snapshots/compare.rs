@@ -13,8 +13,8 @@ use futures::future::join_all;
 
 use super::{room, take};
 use crate::between_hosts::{HASHED_BYTES_MAX, HashSnapshotHere, HashedPart, NewCopiesFor};
-use crate::clock::unix_ms_now;
 use crate::errors::{internal, refuse};
+use crate::host::clock::unix_ms_now;
 use crate::ops::{Call, resolve};
 use crate::remote;
 

@@ -9,8 +9,8 @@ use ev_core::snapshots::Plan;
 use ev_core::vm::Vm;
 
 use crate::between_hosts::{NeededRoom, NewCopiesFor, ShowSnapshotRoom};
-use crate::clock::{timestamp, unix_ms_now};
 use crate::errors::refuse;
+use crate::host::clock::{timestamp, unix_ms_now};
 use crate::ops::Call;
 use crate::remote;
 

@@ -73,7 +73,7 @@ async fn begun(links: &Links, run_dir: &Path, state: &PoolState) -> Place {
 async fn surprised(links: &Links, run_dir: &Path, state: &PoolState) -> Place {
     let mut place = begun(links, run_dir, state).await;
     let tunnel = Tunnel { id: TunnelId::new(77), link: Link { to: MemberId(2), number: 1 } };
-    place.detour = Detour::new(crate::clock::now(), &Ports::from([Port::Out(tunnel)]));
+    place.detour = Detour::new(crate::host::clock::now(), &Ports::from([Port::Out(tunnel)]));
     links.put_in("guests", "up0").await.unwrap();
     place
 }
@@ -98,7 +98,7 @@ async fn a_tunnel_is_never_in_a_bridge_together_with_an_uplink_that_the_system_h
         assert_eq!((&place.ports, place.detour.ports()), (&ports, ports.clone()));
 
         // The detour ends.
-        place.detour = Detour::new(crate::clock::now(), &Ports::new());
+        place.detour = Detour::new(crate::host::clock::now(), &Ports::new());
         assert!(place.settle(&links, &state, MemberId(1)).await);
         let ports = found_ports(&links, "guests", "up0", (&state, MemberId(1))).await?;
         assert_eq!(ports, Ports::from([Port::Uplink]));
@@ -142,7 +142,7 @@ async fn after_a_detour_an_uplink_stays_out_of_a_bridge_that_has_got_another_upl
         let other = links.ensure_vlan("eno3", 5).await?;
         links.put_in("guests", &other).await?;
         place.set_up(&links, own, (&state, MemberId(1))).await;
-        place.detour = Detour::new(crate::clock::now(), &Ports::new());
+        place.detour = Detour::new(crate::host::clock::now(), &Ports::new());
         place.settle(&links, &state, MemberId(1)).await;
         assert_eq!(found_ports(&links, "guests", "up0", (&state, MemberId(1))).await?, Ports::new());
         links.attach_uplink("guests", "up0").await.unwrap_err();
@@ -164,7 +164,7 @@ async fn an_uplink_that_appears_in_the_bridge_during_a_detour_is_taken_out_at_th
         let mut place = surprised(&links, folder.path(), &state).await;
         place.settle(&links, &state, MemberId(1)).await;
 
-        let (now, heard) = (crate::clock::now(), BTreeSet::new());
+        let (now, heard) = (crate::host::clock::now(), BTreeSet::new());
         let tick = |place: &mut Place, index: u32| {
             let carriers =
                 BTreeMap::from([("up0".to_owned(), WatchedLink { index, state: LinkState::Up, has_master: false })]);

@@ -23,7 +23,7 @@ pub fn find() -> Option<Firewall> {
 
 /// Whether somebody has written a rule for bridges. Then the firewall is as that person wants it.
 fn knows_bridges(rules: &str) -> bool {
-    rules.contains("physdev") || rules.contains(crate::pool::create::BRIDGE_PREFIX.trim_end_matches('-'))
+    rules.contains("physdev") || rules.contains(crate::config::BRIDGE_PREFIX.trim_end_matches('-'))
 }
 
 /// `rules` is what `iptables -S FORWARD` prints.

@@ -1,0 +1,11 @@
+//! This machine: its clocks, processors, QEMU, storage, firewall and user numbers. Nothing here knows the pool.
+
+pub mod audit;
+pub mod boot;
+pub mod clock;
+pub mod facts;
+pub mod firewall;
+pub mod guest_support;
+pub mod own_files;
+pub mod storage;
+pub mod uids;
