@@ -20,9 +20,9 @@ use ev_wire::am::DeviceOrder;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::exports::ExportState;
 use crate::pool::papers::SharedKeys;
 use crate::pool::reports::HostStatus;
+use crate::stores::exports::ExportState;
 
 ev_api::routes! {
     /// Takes in a host that has a one-time token.

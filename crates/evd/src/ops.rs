@@ -55,7 +55,6 @@ pub mod snmp_readers;
 pub mod storages;
 pub mod switch;
 pub mod tokens;
-pub mod uploads;
 pub mod users;
 pub mod view;
 pub mod vms;

@@ -40,7 +40,8 @@ use crate::app::App;
 use crate::host::clock;
 use crate::pool::heartbeats::Path;
 use crate::pool::member::Member;
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 pub use absence::Absence;
 pub use ending::end_detours;

@@ -3,7 +3,6 @@
 
 mod am_config;
 mod fetch;
-pub mod files;
 pub mod kept;
 mod leave;
 pub mod load;
@@ -26,6 +25,7 @@ use tokio::task::JoinSet;
 
 use crate::app::App;
 use crate::pool::member::Member;
+use crate::stores::files;
 
 /// How often everything is looked at, whether the state changed or not.
 const INTERVAL: Duration = Duration::from_secs(1);

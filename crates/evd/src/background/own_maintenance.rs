@@ -9,7 +9,8 @@ use tokio::time::timeout;
 
 use crate::app::App;
 use crate::pool::member::Member;
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 /// Time between two checks if the pool state does not change.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -11,7 +11,8 @@ use ev_wire::am::{AmAnswer, AmCall};
 
 use crate::app::App;
 use crate::host::clock;
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 /// How often it looks. One that is under way is not begun again.
 const INTERVAL: Duration = Duration::from_secs(10);

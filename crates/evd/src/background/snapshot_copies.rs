@@ -29,7 +29,7 @@ use crate::app::App;
 use crate::ops::ask_am::ask_am;
 use crate::pool::host_status::storage;
 use crate::pool::member::Member;
-use crate::vms::files;
+use crate::stores::files;
 use crate::vms::process::CALL_TIMEOUT;
 
 /// Time between two checks for lacking copies.

@@ -11,7 +11,8 @@ use ev_wire::am::{AmAnswer, AmCall};
 
 use crate::app::App;
 use crate::pool::member::Member;
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 /// Time between two checks for deleted snapshots.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -6,8 +6,8 @@ use http_body_util::BodyExt;
 use tokio::sync::mpsc;
 
 use crate::errors::internal;
-use crate::ops::uploads::{Part, Sink};
-use crate::unfinished::Turn;
+use crate::stores::unfinished::Turn;
+use crate::stores::uploads::{Part, Sink};
 
 /// Chunks that wait for the disk; then the network waits.
 const CHUNKS_WAITING_MAX: usize = 8;

@@ -12,7 +12,8 @@ use ev_wire::am::{AmAnswer, AmCall};
 use crate::app::App;
 use crate::errors::{internal, refuse};
 use crate::pool::member::Member;
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 /// # Errors
 /// It does not answer, or it refuses.

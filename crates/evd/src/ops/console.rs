@@ -12,7 +12,7 @@ use super::{Call, resolve};
 use crate::app::App;
 use crate::errors::refuse;
 use crate::remote;
-use crate::vms::files;
+use crate::stores::files;
 
 /// The VM, and the API of the host that runs it.
 ///

@@ -16,11 +16,11 @@ use ev_image::ovf::{Machine, OwnSettings};
 use super::{Call, conversions, jobs, resolve, snapshots};
 use crate::between_hosts::{Export, ExportHere, NewCopiesFor, RemoveExportHere};
 use crate::errors::{internal, refuse};
-use crate::exports::ExportState;
 use crate::pool::member::Member;
 use crate::pool::secrets::hash;
 use crate::remote;
-use crate::vms::files;
+use crate::stores::exports::ExportState;
+use crate::stores::files;
 
 pub async fn begin(call: &Call, id: &str, how: SnapshotExport) -> Result<Done, ApiError> {
     let state = call.state();

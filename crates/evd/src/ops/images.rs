@@ -12,16 +12,16 @@ use ev_core::pool::{Command, JobKind, Member as PoolMember, Outcome, PoolState};
 use ev_image::{HEAD_BYTES, check_beginning};
 use uuid::Uuid;
 
-use super::uploads::{Part, Sink, UploadRoom, check_file_name};
 use super::{Call, conversions, placement, resolve};
 use crate::app::App;
 use crate::between_hosts::{Adopt, AdoptImage, ShowImageHere, ShowImageUploadHere};
 use crate::errors::internal;
 use crate::host::clock::unix_ms_now;
-use crate::images::{Images, disk_fault, refused_for};
 use crate::remote;
-use crate::unfinished::Turn;
-use crate::vms::files;
+use crate::stores::files;
+use crate::stores::images::{Images, disk_fault, refused_for};
+use crate::stores::unfinished::Turn;
+use crate::stores::uploads::{Part, Sink, UploadRoom, check_file_name};
 
 /// The host that a new VM's images go to: as wished, or chosen if nothing is named.
 pub fn home(call: &Call, host: &str) -> Result<ImageHome, ApiError> {

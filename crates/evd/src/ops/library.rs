@@ -8,10 +8,10 @@ use ev_core::pool::PoolState;
 use ev_core::vm::{LibraryFile, Vm};
 
 use super::Call;
-use super::uploads::{Part, Sink, UploadRoom, check_file_name};
 use crate::errors::{internal, refuse};
-use crate::library::{Incoming, LibraryError};
-use crate::unfinished::Turn;
+use crate::stores::library::{Incoming, LibraryError};
+use crate::stores::unfinished::Turn;
+use crate::stores::uploads::{Part, Sink, UploadRoom, check_file_name};
 
 fn known(state: &PoolState) -> BTreeMap<String, LibraryView> {
     let files = state.vms.values().flat_map(Vm::library_files);

@@ -20,8 +20,8 @@ use super::{Call, resolve};
 use crate::app::App;
 use crate::between_hosts::{PrepareFolder, PreparedFolder};
 use crate::errors::{internal, refuse};
-use crate::images::disk_fault;
 use crate::remote;
+use crate::stores::images::disk_fault;
 
 pub fn list(call: &Call) -> Result<Vec<StorageView>, ApiError> {
     let state = call.state();

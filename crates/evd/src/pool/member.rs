@@ -25,7 +25,7 @@ use super::refusals;
 use super::reports::Live;
 use crate::history::History;
 use crate::host::clock;
-use crate::library::Library;
+use crate::stores::library::Library;
 use crate::uplinks::UplinksHandle;
 
 /// How long a change of the pool state may take, an election included.

@@ -6,7 +6,7 @@ use ev_core::vm::LibraryFile;
 use ev_wire::peer::{PeerRequest, PeerResponse};
 
 use super::Shared;
-use crate::library::LibraryError;
+use crate::stores::library::LibraryError;
 
 /// How long a host may take for one part.
 const PART_TIMEOUT: Duration = Duration::from_secs(10);

@@ -22,13 +22,13 @@ use ev_storage::durable;
 use ev_storage::folder::owner_file;
 use serde::{Deserialize, Serialize};
 
-use super::files;
 use super::snapshot_sizes::Sizes;
 use crate::app::App;
 use crate::host::storage::Away;
 use crate::host::storage::Storage;
 use crate::pool::member::Member;
 use crate::pool::reports::Kept;
+use crate::stores::files;
 
 /// How often the folders are looked at.
 const INTERVAL: Duration = Duration::from_secs(3);

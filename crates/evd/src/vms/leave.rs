@@ -13,8 +13,9 @@ use ev_vm::control_group;
 use ev_wire::am::{AmAnswer, AmCall};
 
 use super::vm::Work;
-use super::{files, kept, process};
+use super::{kept, process};
 use crate::host::clock::unix_ms_now;
+use crate::stores::files;
 
 /// The pool state must say for this long, while it is up to date, that this host has no part in the VM.
 const LEAVE_AFTER: Duration = Duration::from_secs(3);

@@ -12,7 +12,8 @@ use ev_core::ids::VmId;
 use ev_core::pool::{Disposal, PoolState};
 
 use super::vm::Work;
-use super::{files, process, replaced};
+use super::{process, replaced};
+use crate::stores::files;
 
 /// Pause after the first failed attempt. Each further failure doubles it, up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_secs(5);

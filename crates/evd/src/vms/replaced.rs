@@ -11,7 +11,7 @@ use ev_core::vm::VmConfig;
 use ev_storage::durable;
 use ev_wire::am::AmConfig;
 
-use super::files;
+use crate::stores::files;
 
 /// Puts aside the metadata of replaced replicas, before `am.json` in the VM's folder names the new files and devices. `ev-am` then copies the whole disk.
 ///

@@ -203,7 +203,7 @@ async fn on_storage<T: Send + 'static>(
 fn mark_replicas(vms: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(vms)? {
         let folder = entry?.path();
-        if super::files::am_config(&folder).exists() || folder::owner_file(&folder).exists() {
+        if crate::stores::files::am_config(&folder).exists() || folder::owner_file(&folder).exists() {
             durable::replace(&storage_mark::set_back(&folder), b"")?;
         }
     }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use ev_core::ids::SnapshotId;
 use ev_vm::extents;
 
-use super::files;
+use crate::stores::files;
 
 /// Least time between two looks. A look that takes long is followed by a rest that is longer by this factor.
 const INTERVAL: Duration = Duration::from_secs(60);

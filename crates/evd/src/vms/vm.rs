@@ -21,7 +21,8 @@ use tokio::sync::watch;
 
 use super::am_config::am_config;
 use super::old_data::Attempts;
-use super::{Shared, fetch, files, kept, process, replaced};
+use super::{Shared, fetch, kept, process, replaced};
+use crate::stores::files;
 use crate::uplinks::mtu_of;
 
 /// How often the VM is looked at, whether the state changed or not: while something is to be done, and while its AM runs and has been told

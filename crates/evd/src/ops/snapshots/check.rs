@@ -17,7 +17,7 @@ use crate::between_hosts::CheckSnapshotHere;
 use crate::errors::internal;
 use crate::ops::Call;
 use crate::remote;
-use crate::vms::files;
+use crate::stores::files;
 
 /// The pool master's part. One of these hosts must be able to read its copy.
 ///

@@ -24,7 +24,8 @@ use crate::between_hosts::{
 use crate::errors::{internal, refuse};
 use crate::ops::ask_am::{ask_am, wrong_answer};
 use crate::ops::{Call, images};
-use crate::vms::{files, process};
+use crate::stores::files;
+use crate::vms::process;
 
 const TAKE_TIMEOUT: Duration = Duration::from_secs(120);
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);

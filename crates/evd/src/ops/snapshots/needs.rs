@@ -14,7 +14,7 @@ use ev_storage::folder::of_vm;
 
 use crate::between_hosts::{NeededRoom, NewCopiesFor, SnapshotRoom};
 use crate::pool::host_status::storage;
-use crate::vms::files;
+use crate::stores::files;
 
 /// Numbers of file systems in which files can share blocks: XFS and Btrfs. From Linux's `magic.h`.
 const SHARING: [u64; 2] = [0x5846_5342, 0x9123_683e];

@@ -111,7 +111,7 @@ impl Exports {
         match self.tool.export(machine, format, &self.folder.join(&key), tell).await {
             Ok(_) => drop(self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&key)),
             Err(error) => {
-                let error = crate::images::failed(error, "the snapshot cannot be exported");
+                let error = crate::stores::images::failed(error, "the snapshot cannot be exported");
                 set(ExportState::Failed { error });
             }
         }
@@ -141,7 +141,8 @@ impl Exports {
     /// There is none with this key.
     pub fn remove(&self, key: &str) -> Result<(), ApiError> {
         self.packed(key)?;
-        durable::remove_all(&self.folder.join(key)).map_err(|error| crate::images::disk_fault(&self.folder, &error))
+        durable::remove_all(&self.folder.join(key))
+            .map_err(|error| crate::stores::images::disk_fault(&self.folder, &error))
     }
 
     /// Removes exports that nobody needs, for as long as it is polled. `state` gives the pool state of this host.

@@ -17,7 +17,7 @@ use ev_api::library::UploadView;
 use ev_api::{ApiError, ErrorCode};
 use tokio::sync::{OwnedMutexGuard, watch};
 
-use crate::ops::uploads::{Part, Sink};
+use super::uploads::{Part, Sink};
 
 /// Uploads that are kept. Before one more begins, the one that has waited longest is removed.
 const UPLOADS_MAX: usize = 32;

@@ -33,7 +33,7 @@ use ev_storage::durable;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::vms::files::taken_bytes;
+use super::files::taken_bytes;
 
 /// Most complete images on one host that no VM has adopted yet.
 pub const IMAGES_MAX: usize = 32;
@@ -312,7 +312,7 @@ impl Images {
             // First: if the storage is not mounted any more, nothing is made in its place.
             let file = File::options().write(true).open(self.raw(id))?;
             std::fs::create_dir_all(folder)?;
-            File::create(crate::vms::files::adopted(folder))?;
+            File::create(crate::stores::files::adopted(folder))?;
             file.set_len(size_bytes)?;
             file.sync_all()?;
             std::fs::rename(self.raw(id), replica)?;

@@ -1,0 +1,8 @@
+//! The files that this host keeps: library files, disk images, exports, uploads, and the VMs' folders.
+
+pub mod exports;
+pub mod files;
+pub mod images;
+pub mod library;
+pub mod unfinished;
+pub mod uploads;
