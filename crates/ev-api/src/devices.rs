@@ -33,3 +33,12 @@ pub struct DevicesChange {
     #[serde(default)]
     pub driver_cd: Option<CdView>,
 }
+
+impl From<ev_core::vm::NicModel> for NicModel {
+    fn from(model: ev_core::vm::NicModel) -> Self {
+        match model {
+            ev_core::vm::NicModel::Virtio => Self::Virtio,
+            ev_core::vm::NicModel::Intel => Self::Intel,
+        }
+    }
+}

@@ -1,15 +1,11 @@
 //! Disk images: uploaded to the host that will run the VM, converted there, adopted by the VM.
 
-use std::fs::File;
-use std::io::Write;
-
 use ev_api::library::{ImageHome, ImageState, ImageUpload, ImageView, UploadView};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, ImageId, VmId};
 use ev_core::jobs::{Answer, Converts};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, Outcome, PoolState};
-use ev_image::{HEAD_BYTES, check_beginning};
 use uuid::Uuid;
 
 use super::{Call, conversions, placement, resolve};
@@ -19,9 +15,9 @@ use crate::errors::internal;
 use crate::host::clock::unix_ms_now;
 use crate::remote;
 use crate::stores::files;
-use crate::stores::images::{Images, disk_fault, refused_for};
+use crate::stores::images::staged::Staged;
 use crate::stores::unfinished::Turn;
-use crate::stores::uploads::{Part, Sink, UploadRoom, check_file_name};
+use crate::stores::uploads::{Part, check_file_name};
 
 /// The host that a new VM's images go to: as wished, or chosen if nothing is named.
 pub fn home(call: &Call, host: &str) -> Result<ImageHome, ApiError> {
@@ -108,70 +104,19 @@ async fn ask_host(call: &Call, image: ImageId, host: HostId) -> Answer {
     }
 }
 
-/// An uploaded image that is not complete. Dropped before [`received_here`], it leaves nothing behind.
-pub struct Staged {
-    id: Uuid,
-    images: Images,
-    file: File,
-    room: UploadRoom,
-    /// Of the whole file, if the sender says it.
-    length_bytes: Option<u64>,
-    /// The first bytes, until there are enough of them to check.
-    head: Option<Vec<u8>>,
-    is_whole: bool,
-}
-
-impl Staged {
-    fn check_head(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
-        let Some(mut head) = self.head.take() else { return Ok(()) };
-        head.extend(bytes.iter().take(HEAD_BYTES - head.len()));
-        if head.len() < HEAD_BYTES {
-            self.head = Some(head);
-            return Ok(());
-        }
-        check_beginning(&head, self.length_bytes).map_err(|reason| refused_for(&reason))
-    }
-}
-
-impl Sink for Staged {
-    fn expect(&mut self, length_bytes: u64) -> Result<(), ApiError> {
-        if let Some(head) = &self.head {
-            self.length_bytes = u64::try_from(head.len()).ok().map(|arrived| length_bytes.saturating_add(arrived));
-        }
-        self.room.expect(&self.file, length_bytes)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
-        self.check_head(bytes)?;
-        self.room.take(&self.file, bytes.len())?;
-        self.file.write_all(bytes).map_err(|error| disk_fault(self.images.folder(), &error))
-    }
-}
-
-impl Drop for Staged {
-    fn drop(&mut self) {
-        if !self.is_whole {
-            self.images.discard(self.id);
-        }
-    }
-}
-
 /// Lets a request bring an image, or the rest of one. [`received_here`] follows.
 pub async fn receive_here(app: &App, id: Uuid, part: Part) -> Result<Turn<Staged>, ApiError> {
     let begin = || {
         app.storage.check().map_err(|away| ApiError::new(ErrorCode::Refused, away.to_string()))?;
-        let (images, room) = (app.images.clone(), UploadRoom::on(&app.config.name));
-        let (head, length_bytes) = (Some(Vec::new()), None);
-        Ok(Staged { id, file: images.begin(id)?, images, room, length_bytes, head, is_whole: false })
+        Staged::begin(app.images.clone(), id, &app.config.name)
     };
     app.unfinished_images.turn(&id.to_string(), part, begin).await
 }
 
 /// The image is whole: its conversion begins.
 pub fn received_here(app: &App, id: Uuid, whole: Turn<Staged>) -> Result<ImageView, ApiError> {
-    whole.finish(|mut staged| {
-        staged.is_whole = true;
-        app.images.convert(id);
+    whole.finish(|staged| {
+        staged.convert();
         Ok(())
     })?;
     show_here(app, id)

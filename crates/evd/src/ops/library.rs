@@ -9,9 +9,9 @@ use ev_core::vm::{LibraryFile, Vm};
 
 use super::Call;
 use crate::errors::{internal, refuse};
-use crate::stores::library::{Incoming, LibraryError};
+use crate::stores::library::upload::{Upload, refused};
 use crate::stores::unfinished::Turn;
-use crate::stores::uploads::{Part, Sink, UploadRoom, check_file_name};
+use crate::stores::uploads::{Part, UploadRoom, check_file_name};
 
 fn known(state: &PoolState) -> BTreeMap<String, LibraryView> {
     let files = state.vms.values().flat_map(Vm::library_files);
@@ -35,37 +35,11 @@ pub fn show(call: &Call, hash: &str) -> Result<LibraryView, ApiError> {
     Ok(known(&call.state()).remove(hash).unwrap_or_else(nameless))
 }
 
-fn refused(error: LibraryError) -> ApiError {
-    let code = match &error {
-        LibraryError::BadHash(_) | LibraryError::WrongHash { .. } => ErrorCode::Invalid,
-        LibraryError::Io { source, .. } if source.kind() == std::io::ErrorKind::StorageFull => ErrorCode::NoSpace,
-        LibraryError::Io { .. } => ErrorCode::Internal,
-    };
-    ApiError::new(code, error.to_string())
-}
-
 /// How much of a file has arrived.
 pub fn show_upload(call: &Call, hash: &str) -> UploadView {
     // In this order: an upload that ends in between is complete.
     let upload = call.app.unfinished_files.view(hash);
     if call.app.library.has(hash) { UploadView::Complete } else { upload }
-}
-
-/// An uploaded file that is not complete. Dropped before [`received`], it leaves nothing behind.
-pub struct Upload {
-    incoming: Incoming,
-    room: UploadRoom,
-}
-
-impl Sink for Upload {
-    fn expect(&mut self, length_bytes: u64) -> Result<(), ApiError> {
-        self.room.expect(self.incoming.file(), length_bytes)
-    }
-
-    fn write(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
-        self.room.take(self.incoming.file(), bytes.len())?;
-        self.incoming.write(bytes).map_err(refused)
-    }
 }
 
 /// Lets a request bring a file, or the rest of one. [`received`] follows.

@@ -7,7 +7,7 @@ use ev_api::event::{AlertView, EventView, Severity};
 use ev_api::pool::AddressView;
 use ev_core::pool::{self, Causes, Member, PoolState, Story};
 
-pub use vm::{disk_views, nic_model, vm_view};
+pub use vm::{disk_views, vm_view};
 
 use crate::host::clock::timestamp;
 

@@ -16,6 +16,7 @@
 
 mod archive;
 mod needed;
+pub mod staged;
 
 use std::collections::BTreeMap;
 use std::fs::File;

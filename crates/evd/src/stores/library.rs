@@ -1,6 +1,8 @@
 //! This host's copies of library files (ISO images, kernels, initial RAM disks), named by their BLAKE3 hash. A file
 //! appears under its name only when it is whole and its hash is right.
 
+pub mod upload;
+
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, PermissionsExt};

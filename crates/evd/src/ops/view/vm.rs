@@ -17,8 +17,7 @@ use ev_core::processor;
 use ev_core::replica_place::ReplicaPlace;
 use ev_core::report::{AmReport, Comparison, CopyProgress, Difference, DiskReport, GuestState, ReplicaState};
 use ev_core::vm::{
-    Boot, Desired, Devices, DiskConfig, Firmware, GuestSystem, Level, NicConfig, NicModel, Presence, RemovedDisk, Size,
-    Vm,
+    Boot, Desired, Devices, DiskConfig, Firmware, GuestSystem, Level, NicConfig, Presence, RemovedDisk, Size, Vm,
 };
 
 type Reports = BTreeMap<HostId, AmReport>;
@@ -124,15 +123,7 @@ fn desired(desired: Desired) -> DesiredState {
 }
 
 fn devices(devices: &Devices) -> DevicesView {
-    DevicesView { nic_model: nic_model(devices.nic_model), driver_cd: devices.driver_cd.as_ref().map(file) }
-}
-
-#[must_use]
-pub fn nic_model(model: NicModel) -> ev_api::devices::NicModel {
-    match model {
-        NicModel::Virtio => ev_api::devices::NicModel::Virtio,
-        NicModel::Intel => ev_api::devices::NicModel::Intel,
-    }
+    DevicesView { nic_model: devices.nic_model.into(), driver_cd: devices.driver_cd.as_ref().map(file) }
 }
 
 fn boot(boot: &Boot) -> BootSpec {

@@ -9,7 +9,6 @@ use uuid::Uuid;
 
 use super::{Images, refused};
 use crate::errors::internal;
-use crate::ops::view;
 
 /// A file of the archive that is to become an image.
 struct Planned {
@@ -81,7 +80,7 @@ impl Images {
             disks,
             firmware_image,
             networks: machine.networks.clone(),
-            nic_model: own.map(|own| view::nic_model(own.nic_model)),
+            nic_model: own.map(|own| own.nic_model.into()),
             start_order: own.map(|own| own.start_order),
             level: own.map(|own| own.level),
             notes,

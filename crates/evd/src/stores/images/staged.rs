@@ -1,0 +1,71 @@
+//! Writes an uploaded disk image into its folder, and refuses it as soon as its first bytes show a wrong kind.
+
+use std::fs::File;
+use std::io::Write;
+
+use ev_api::ApiError;
+use ev_image::{HEAD_BYTES, check_beginning};
+use uuid::Uuid;
+
+use super::{Images, disk_fault, refused_for};
+use crate::stores::uploads::{Sink, UploadRoom};
+
+/// An uploaded image that is not complete. Dropped before [`Self::convert`], it leaves nothing behind.
+pub struct Staged {
+    id: Uuid,
+    images: Images,
+    file: File,
+    room: UploadRoom,
+    /// Of the whole file, if the sender says it.
+    length_bytes: Option<u64>,
+    /// The first bytes, until there are enough of them to check.
+    head: Option<Vec<u8>>,
+    is_whole: bool,
+}
+
+impl Staged {
+    /// `host` is this host's name, for messages.
+    pub fn begin(images: Images, id: Uuid, host: &str) -> Result<Self, ApiError> {
+        let (room, head) = (UploadRoom::on(host), Some(Vec::new()));
+        Ok(Self { id, file: images.begin(id)?, images, room, length_bytes: None, head, is_whole: false })
+    }
+
+    /// The image is whole: its conversion begins.
+    pub fn convert(mut self) {
+        self.is_whole = true;
+        self.images.convert(self.id);
+    }
+
+    fn check_head(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
+        let Some(mut head) = self.head.take() else { return Ok(()) };
+        head.extend(bytes.iter().take(HEAD_BYTES - head.len()));
+        if head.len() < HEAD_BYTES {
+            self.head = Some(head);
+            return Ok(());
+        }
+        check_beginning(&head, self.length_bytes).map_err(|reason| refused_for(&reason))
+    }
+}
+
+impl Sink for Staged {
+    fn expect(&mut self, length_bytes: u64) -> Result<(), ApiError> {
+        if let Some(head) = &self.head {
+            self.length_bytes = u64::try_from(head.len()).ok().map(|arrived| length_bytes.saturating_add(arrived));
+        }
+        self.room.expect(&self.file, length_bytes)
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
+        self.check_head(bytes)?;
+        self.room.take(&self.file, bytes.len())?;
+        self.file.write_all(bytes).map_err(|error| disk_fault(self.images.folder(), &error))
+    }
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        if !self.is_whole {
+            self.images.discard(self.id);
+        }
+    }
+}
