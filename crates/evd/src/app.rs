@@ -19,6 +19,7 @@ use ev_vm::{Accelerator, Qemu, QemuInfo, QemuUser, Version, ram};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::answers::Answers;
 use crate::config::Config;
 use crate::desk::Desk;
 use crate::feed::Feed;
@@ -28,7 +29,6 @@ use crate::host::guest_support::GuestSupport;
 use crate::host::own_files;
 use crate::host::storage::Storage;
 use crate::host::uids::Users;
-use crate::http::once::Answers;
 use crate::pool::member::Member;
 use crate::pool::papers::{MemberFile, PapersFolder};
 use crate::pool::reports::Kept;
@@ -38,9 +38,9 @@ use crate::stores::images::staged::Staged;
 use crate::stores::library::Library;
 use crate::stores::library::upload::Upload;
 use crate::stores::unfinished::Unfinished;
+use crate::vms::found::Found;
+use crate::vms::found::MissingDrives;
 use crate::vms::load::Load;
-use crate::vms::old_data::MissingDrives;
-use crate::vms::storages::Found;
 
 /// After this, memory tracking that failed is tried again.
 const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ mod follow;
 mod http2;
 mod master;
 mod metrics;
-pub mod once;
+mod once;
 pub mod other_pool;
 mod request;
 pub mod routes;

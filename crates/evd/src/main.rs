@@ -1,5 +1,6 @@
 //! `evd`: the control plane of one host.
 
+mod answers;
 mod app;
 mod background;
 mod between_hosts;

@@ -20,4 +20,5 @@ pub mod repair;
 pub mod reports;
 pub mod seal;
 pub mod secrets;
+mod snapshot_parts;
 pub mod web;

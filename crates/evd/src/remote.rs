@@ -27,8 +27,13 @@ use tokio_rustls::TlsConnector;
 
 use crate::errors::internal;
 use crate::host::clock;
-use crate::http::web_pages::{PASSED_ON_FOR, SENT_BY_PAGE};
+
 use crate::pool::member::Member;
+
+/// The address of the client for whom another host passes a request on. It is ignored in requests of others.
+pub const PASSED_ON_FOR: &str = "evenkeel-for";
+/// Browsers add it to each request, and no web page can remove it.
+pub const SENT_BY_PAGE: &str = "sec-fetch-site";
 
 /// How long the other host may take to accept the connection, handshake included.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

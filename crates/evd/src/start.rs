@@ -30,7 +30,7 @@ use crate::config::Config;
 use crate::history::History;
 use crate::http::{self, auth::PoolHosts, routes};
 use crate::pool::heartbeats::{self, Heart, HeartKeys, Targets};
-use crate::pool::keys::Keys;
+use crate::pool::member::Keys;
 use crate::pool::member::Member;
 use crate::pool::papers::{MemberFile, Phase};
 use crate::pool::reports::Live;
@@ -92,7 +92,7 @@ async fn member(app: Arc<App>, file: MemberFile) -> anyhow::Result<Arc<Member>> 
         node.report_finding(repaired);
     }
     let (master, engine) = pool::master::handle();
-    let (uplinks, inbox) = uplinks::handle();
+    let (uplinks, inbox) = uplinks::handle::handle();
     let member = Arc::new(Member {
         host: file.host,
         pool: file.pool,
@@ -169,7 +169,7 @@ async fn listen_on_private_link(member: Arc<Member>, address: SocketAddr) {
 }
 
 /// Everything that runs while this host is a member.
-fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inbox: uplinks::Inbox) {
+fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inbox: uplinks::handle::Inbox) {
     let config = &app.config;
     let targets = watch::Sender::new(Targets::new());
     let addresses = std::iter::once(config.management_address).chain(config.private_addresses.iter().copied());

@@ -13,7 +13,7 @@
 
 mod absence;
 mod ending;
-mod handle;
+pub mod handle;
 pub mod manager;
 mod place;
 mod plan;
@@ -45,8 +45,7 @@ use crate::vms::process;
 
 pub use absence::Absence;
 pub use ending::end_detours;
-use handle::Question;
-pub use handle::{Inbox, UplinksHandle, handle};
+use handle::{Inbox, Question};
 use place::{Next, Place, ProbeQuestion, Surroundings, addresses, unused_tunnels};
 use plan::plans;
 pub use plan::{in_own_bridges, mtu_of};

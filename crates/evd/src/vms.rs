@@ -3,6 +3,7 @@
 
 mod am_config;
 mod fetch;
+pub mod found;
 pub mod kept;
 mod leave;
 pub mod load;

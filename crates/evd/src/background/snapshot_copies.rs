@@ -1,4 +1,4 @@
-//! Fetches the copies of snapshots that this host lacks from a host that has them, and gives out its own.
+//! Fetches the copies of snapshots that this host lacks from a host that has them.
 //!
 //! ```text
 //!   <vm>/fetching/ is filled and flushed ─► the pool state names this host ─► <vm>/snapshots/<id>/ ─► the AM reports it complete
@@ -22,7 +22,7 @@ use ev_storage::durable;
 use ev_wire::am::{AmAnswer, AmCall};
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::transport::PeerClient;
-use rustix::fs::{Advice, SeekFrom};
+use rustix::fs::Advice;
 
 use super::snapshots::remove;
 use crate::app::App;
@@ -39,7 +39,6 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// From this number of failures in a row on, people are told why.
 const FAILURES_WORTH_TELLING: u32 = 3;
-const PART_BYTES: u64 = 1 << 20;
 const PART_TIMEOUT: Duration = Duration::from_secs(30);
 /// Data is flushed after this amount, so that the flushes of guests do not wait for much of it.
 const FLUSHED_BYTES: u64 = 16 << 20;
@@ -232,62 +231,4 @@ fn flush(file: &File) -> io::Result<()> {
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> anyhow::Result<T> {
     tokio::task::spawn_blocking(work).await?.context("cannot write the copy")
-}
-
-/// Answers [`PeerRequest::SnapshotRead`].
-pub async fn give(member: &Member, id: SnapshotId, place: usize, offset: u64) -> PeerResponse {
-    let state = member.state();
-    let known =
-        state.snapshots.get(&id).filter(|snapshot| snapshot.hosts.contains(&member.host)).and_then(|snapshot| {
-            let (_, disk) = snapshot.config.all_disks().find(|(known, _)| *known == place)?;
-            Some((member.vms_folder.join(snapshot.vm.to_string()), disk.size_bytes))
-        });
-    let Some((vm, size_bytes)) = known else { return PeerResponse::Failed("it has no copy".to_owned()) };
-    let read = tokio::task::spawn_blocking(move || {
-        read_part(&files::replica(&files::snapshot(&vm, id), place), size_bytes, offset)
-    });
-    let part = read.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-    part.unwrap_or_else(|error| PeerResponse::Failed(format!("its copy can't be read: {error}")))
-}
-
-fn read_part(path: &Path, size_bytes: u64, from: u64) -> io::Result<PeerResponse> {
-    let file = File::open(path)?;
-    let found = file.metadata()?;
-    if found.len() != size_bytes {
-        return Err(io::Error::other(format!("a disk has {} bytes instead of {size_bytes}", found.len())));
-    }
-    let (offset, end) = match rustix::fs::seek(&file, SeekFrom::Data(from)) {
-        Err(rustix::io::Errno::NXIO) => (size_bytes, size_bytes),
-        start => (start?, rustix::fs::seek(&file, SeekFrom::Hole(start?))?),
-    };
-    let bytes = (end - offset).min(PART_BYTES);
-    let mut data = vec![0; usize::try_from(bytes).map_err(io::Error::other)?];
-    file.read_exact_at(&mut data, offset)?;
-    rustix::fs::fadvise(&file, offset, std::num::NonZeroU64::new(bytes), Advice::DontNeed)?;
-    Ok(PeerResponse::SnapshotPart { offset, data, taken_bytes: files::taken_bytes(&found) })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_parts_of_a_disk_have_all_its_data_and_a_short_file_gives_none() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let mut disk = vec![0; 8 << 20];
-        disk[1 << 20..(5 << 19) + 512].fill(7);
-        disk[(8 << 20) - 512..].fill(8);
-        for part in [1 << 20..(5 << 19) + 512, (8 << 20) - 512..8 << 20] {
-            file.as_file().write_all_at(&disk[part.clone()], part.start.try_into().unwrap()).unwrap();
-        }
-        let (mut copy, mut next) = (vec![0; 8 << 20], 0);
-        while let PeerResponse::SnapshotPart { offset, data, .. } = read_part(file.path(), 8 << 20, next).unwrap()
-            && !data.is_empty()
-        {
-            copy[usize::try_from(offset).unwrap()..][..data.len()].copy_from_slice(&data);
-            next = offset + u64::try_from(data.len()).unwrap();
-        }
-        assert!(copy == disk);
-        assert!(read_part(file.path(), 9 << 20, 0).is_err());
-    }
 }

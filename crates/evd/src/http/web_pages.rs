@@ -18,11 +18,7 @@ use super::answer::Instead;
 use crate::app::App;
 use crate::host::clock::unix_ms_now;
 use crate::ops::audit;
-
-/// The address of the client for whom another host passes a request on. It is ignored in requests of others.
-pub const PASSED_ON_FOR: &str = "evenkeel-for";
-/// Browsers add it to each request, and no web page can remove it.
-pub const SENT_BY_PAGE: &str = "sec-fetch-site";
+use crate::remote::{PASSED_ON_FOR, SENT_BY_PAGE};
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, DELETE");
 const HEADERS: HeaderValue =

@@ -17,11 +17,11 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::features::FeatureLevel;
 use ev_core::pool::{Author, Command, Member as PoolMember, PoolState, SharedKeysInfo};
 use ev_wire::heartbeat::HeartbeatKey;
-use ev_wire::identity::{AuthorityError, Peer, PoolAuthority, Role, create_authority, sign_key};
+use ev_wire::identity::{AuthorityError, Peer, Role, create_authority, sign_key};
 
 use super::create::papers_fault;
 use super::heartbeats::HeartKeys;
-use super::member::Member;
+use super::member::{Keys, Member};
 use super::papers::{PapersError, Renewals, SharedKeys};
 use super::{seal, secrets, web};
 use crate::app::App;
@@ -41,20 +41,7 @@ const VOUCHERS_MAX: usize = 6;
 /// Earlier keys of sealed secrets that are kept. A password that was sealed before must be given again.
 const OLDER_SEALS_MAX: usize = 100;
 
-/// The shared keys that are in use.
-pub struct Keys {
-    pub shared: SharedKeys,
-    pub authority: PoolAuthority,
-}
-
 impl Keys {
-    /// # Errors
-    /// They are damaged.
-    pub fn new(shared: SharedKeys) -> Result<Self, AuthorityError> {
-        let authority = PoolAuthority::from_pem(&shared.authority_certificate, &shared.authority_key)?;
-        Ok(Self { shared, authority })
-    }
-
     /// `newest` is the generation that the pool state knows.
     fn successor(&self, newest: u64) -> Result<SharedKeys, ApiError> {
         let fault = |error: AuthorityError| internal("making new keys", &error);

@@ -12,27 +12,43 @@ use ev_core::pool::{Author, Command, Outcome, PoolState};
 use ev_core::troubles::HostTroubles;
 use ev_pool::{PoolNode, ProposeError};
 use ev_snmp::Engine;
-use ev_wire::identity::Identity;
+use ev_wire::identity::{AuthorityError, Identity, PoolAuthority};
 use ev_wire::transport::{PeerClient, PeerServer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::heartbeats::{Ear, HeartKeys};
-use super::keys::Keys;
+
 use super::looked::Looked;
 use super::master::MasterHandle;
+use super::papers::SharedKeys;
 use super::refusals;
 use super::reports::Live;
 use crate::history::History;
 use crate::host::clock;
 use crate::stores::library::Library;
-use crate::uplinks::UplinksHandle;
+use crate::uplinks::handle::UplinksHandle;
 
 /// How long a change of the pool state may take, an election included.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// How long Availability Managers wait for a pool master after `evd` was started. It may know another history than this host.
 const MASTER_AWAITED: Duration = Duration::from_secs(5);
+
+/// The shared keys that are in use.
+pub struct Keys {
+    pub shared: SharedKeys,
+    pub authority: PoolAuthority,
+}
+
+impl Keys {
+    /// # Errors
+    /// They are damaged.
+    pub fn new(shared: SharedKeys) -> Result<Self, AuthorityError> {
+        let authority = PoolAuthority::from_pem(&shared.authority_certificate, &shared.authority_key)?;
+        Ok(Self { shared, authority })
+    }
+}
 
 /// One per membership.
 pub struct Member {

@@ -13,7 +13,7 @@ use ev_wire::identity::{Peer, Role};
 use ev_wire::peer::{PeerRequest, PeerResponse, ProposeRefusal, RenewCall};
 use ev_wire::transport::{BoxFuture, PeerHandler};
 
-use crate::background::snapshot_copies;
+use super::snapshot_parts;
 use crate::pool::member::Member;
 
 /// How long a read index may take; then the asker is told that there is no master.
@@ -64,7 +64,7 @@ async fn answer(member: &Arc<Member>, from: Peer, request: PeerRequest) -> PeerR
         PeerRequest::Propose { vm, seen, change } => propose(member, from, vm, seen, change).await,
         PeerRequest::LibraryRead { blake3, offset } => read_library(member, blake3, offset).await,
         PeerRequest::SnapshotRead { snapshot, place, offset } => {
-            snapshot_copies::give(member, snapshot, place, offset).await
+            snapshot_parts::give(member, snapshot, place, offset).await
         }
         PeerRequest::Detour { network, request } => match member.uplinks.ask(from.member, network, request).await {
             Some(answer) => PeerResponse::Detour(answer),

@@ -4,11 +4,8 @@
 //! If a drive is missing, the host says so and tries again, at least every 10 minutes. It keeps the old data until the
 //! drive has it again, or until a person abandons the data.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use ev_core::ids::VmId;
 use ev_core::pool::{Disposal, PoolState};
 
 use super::vm::Work;
@@ -18,22 +15,6 @@ use crate::stores::files;
 /// Pause after the first failed attempt. Each further failure doubles it, up to `RETRY_LAST`.
 const RETRY_FIRST: Duration = Duration::from_secs(5);
 const RETRY_LAST: Duration = Duration::from_secs(600);
-
-/// For each VM whose old data can't be restored now: why, and what a person can do.
-#[derive(Debug, Default)]
-pub struct MissingDrives(Mutex<BTreeMap<VmId, String>>);
-
-impl MissingDrives {
-    /// All VMs of this host whose old data can't be restored now.
-    #[must_use]
-    pub fn all(&self) -> BTreeMap<VmId, String> {
-        self.known().clone()
-    }
-
-    fn known(&self) -> MutexGuard<'_, BTreeMap<VmId, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// How far this host is with the old data of one VM.
 #[derive(Debug, Default)]

@@ -1,16 +1,16 @@
 //! Checks whether the storages of this host are there and how much room they have, and finds files on them that belong to no VM.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ev_core::availability::master::FolderView;
 use ev_core::ids::{StorageId, VmId};
 use ev_core::replica_place::StorageFolder;
-use ev_core::report::PutAside;
 use ev_storage::folder;
 use tokio::task::JoinHandle;
 
+use super::found::Found;
 use super::kept;
 use crate::app::App;
 use crate::pool::host_status;
@@ -20,17 +20,6 @@ use crate::pool::member::Member;
 const INTERVAL: Duration = Duration::from_secs(3);
 /// A storage that takes longer hangs. The others are looked at all the same.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// What was found in the folder of a storage.
-#[derive(Debug, Clone, Default)]
-pub struct Found {
-    pub view: FolderView,
-    pub put_aside: Vec<PutAside>,
-    /// Those that have a folder there.
-    pub vms: BTreeSet<VmId>,
-    /// Space that the disks of deleted VMs take.
-    pub deleted_bytes: BTreeMap<VmId, u64>,
-}
 
 /// Keeps [`App::folders`] up to date until the task is ended.
 pub async fn watch(app: Arc<App>, member: Arc<Member>) {
