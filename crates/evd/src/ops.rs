@@ -3,28 +3,19 @@
 //! Most functions run on the pool master. Where another host has to do something, the master asks that host, which runs the function whose name
 //! ends in `_here`. The functions of `membership` run on the host that the user asked.
 
-pub mod ask_am;
 pub mod audit;
-pub mod cd;
 pub mod certificate;
 pub mod compare;
-pub mod console;
 mod conversions;
-pub mod deleted;
-pub mod device_work;
-pub mod devices;
 pub mod diagnostics;
 pub mod disk_places;
 pub mod events;
 pub mod exports;
-mod firmware;
 pub mod hand_over;
-pub mod hardware;
 pub mod hosts;
 pub mod images;
 mod isolation;
 pub mod jobs;
-mod labels;
 pub mod library;
 pub mod licence;
 mod link_speed;
@@ -33,9 +24,7 @@ pub mod maintenance;
 pub mod membership;
 pub mod moves;
 pub mod networks;
-mod new_disks;
 mod new_session;
-mod new_vm;
 pub mod other_pools;
 pub mod own_disks;
 mod placement;
@@ -57,7 +46,7 @@ pub mod switch;
 pub mod tokens;
 pub mod users;
 pub mod view;
-pub mod vms;
+pub mod vm;
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};

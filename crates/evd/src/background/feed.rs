@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::feed::{Concerns, Told, stretch};
-use crate::ops::{Call, events, hosts, jobs, pool, vms};
+use crate::ops::vm::vms;
+use crate::ops::{Call, events, hosts, jobs, pool};
 use crate::pool::member::Member;
 
 /// So often an object can change for a reader.

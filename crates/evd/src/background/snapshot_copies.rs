@@ -26,7 +26,7 @@ use rustix::fs::Advice;
 
 use super::snapshots::remove;
 use crate::app::App;
-use crate::ops::ask_am::ask_am;
+use crate::ops::vm::ask_am::ask_am;
 use crate::pool::host_status::storage;
 use crate::pool::member::Member;
 use crate::stores::files;

@@ -20,11 +20,11 @@ use crate::between_hosts::{
 };
 use crate::ops::own_disks::Outdated;
 use crate::ops::snapshots::{check, here};
+use crate::ops::vm::{cd, deleted, device_work, devices, hardware, vms};
 use crate::ops::{
-    audit, cd, certificate, compare, deleted, device_work, devices, diagnostics, disk_places, events, exports,
-    hand_over, hardware, hosts, images, jobs, library, licence, maintenance, membership, moves, networks, other_pools,
-    pool, protect, quorum_servers, receivers, resolve, revert, second_factor, settings, sign_in, snapshots,
-    snmp_readers, storages, switch, tokens, users, vms,
+    audit, certificate, compare, diagnostics, disk_places, events, exports, hand_over, hosts, images, jobs, library,
+    licence, maintenance, membership, moves, networks, other_pools, pool, protect, quorum_servers, receivers, resolve,
+    revert, second_factor, settings, sign_in, snapshots, snmp_readers, storages, switch, tokens, users,
 };
 use crate::pool::keys;
 

@@ -25,7 +25,8 @@ use crate::between_hosts::{
     UploadImageHere,
 };
 use crate::errors::internal;
-use crate::ops::{Call, console, diagnostics, exports, images, library, resolve};
+use crate::ops::vm::console;
+use crate::ops::{Call, diagnostics, exports, images, library, resolve};
 use crate::remote;
 
 /// Sends the request on as `on`, a request of another route.

@@ -13,7 +13,7 @@ use ev_core::vm::Vm;
 use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
 
-use super::ask_am::{ask_am, wrong_answer};
+use super::vm::ask_am::{ask_am, wrong_answer};
 use super::{Call, jobs, resolve};
 use crate::app::App;
 use crate::between_hosts::{CompareDisksHere, PutBlocksBackHere};

@@ -11,7 +11,8 @@ use ev_core::pool::{Command, Job, JobKind, Outcome, PoolState};
 use ev_core::snapshots::Wanted;
 use uuid::Uuid;
 
-use super::{Call, compare, device_work, events, exports, images, revert, snapshots, view, vms};
+use super::vm::{device_work, vms};
+use super::{Call, compare, events, exports, images, revert, snapshots, view};
 use crate::between_hosts::Export;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;

@@ -11,7 +11,8 @@ use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState, Refusal};
 use ev_core::vm::{Level, Vm};
 
 use super::maintenance::Known;
-use super::{Call, device_work, jobs, resolve};
+use super::vm::device_work;
+use super::{Call, jobs, resolve};
 use crate::errors::refuse;
 use crate::pool::refusals::of_state;
 

@@ -29,8 +29,9 @@ pub use revert::carry_out as carry_out_revert;
 pub use room::check_host as check_room;
 pub use take::carry_out as carry_out_take;
 
-use super::ask_am::check_manager;
-use super::{Call, device_work, jobs, moves, resolve};
+use super::vm::ask_am::check_manager;
+use super::vm::device_work;
+use super::{Call, jobs, moves, resolve};
 use crate::between_hosts::NewCopiesFor;
 use crate::errors::refuse;
 use crate::host::clock::timestamp;

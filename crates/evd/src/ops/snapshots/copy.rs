@@ -14,7 +14,8 @@ use uuid::Uuid;
 
 use crate::between_hosts::{DiscardImageHere, ImageSnapshotHere, SnapshotDisk};
 use crate::errors::refuse;
-use crate::ops::{Call, images, jobs, new_vm, placement, resolve};
+use crate::ops::vm::new_vm;
+use crate::ops::{Call, images, jobs, placement, resolve};
 use crate::pool::member::Member;
 use crate::remote;
 

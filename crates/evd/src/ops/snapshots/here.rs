@@ -22,7 +22,7 @@ use crate::between_hosts::{
     HASHED_BYTES_MAX, HashedPart, NewCopies, NewCopiesFor, Restore, SnapshotDisk, SnapshotInstant, SnapshotRoom,
 };
 use crate::errors::{internal, refuse};
-use crate::ops::ask_am::{ask_am, wrong_answer};
+use crate::ops::vm::ask_am::{ask_am, wrong_answer};
 use crate::ops::{Call, images};
 use crate::stores::files;
 use crate::vms::process;

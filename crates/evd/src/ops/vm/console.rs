@@ -8,9 +8,9 @@ use ev_core::authority::Power;
 use ev_core::ids::VmId;
 use tokio::net::UnixStream;
 
-use super::{Call, resolve};
 use crate::app::App;
 use crate::errors::refuse;
+use crate::ops::{Call, resolve};
 use crate::remote;
 use crate::stores::files;
 

@@ -8,9 +8,9 @@ use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::pool::{Command, check_labels};
 
-use super::Call;
 use crate::errors::lacking;
 use crate::host::clock::unix_ms_now;
+use crate::ops::Call;
 use crate::pool::refusals::of_state;
 
 /// The command that replaces the labels of a VM.

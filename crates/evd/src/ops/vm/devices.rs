@@ -7,7 +7,8 @@ use ev_core::ids::MacAddress;
 use ev_core::pool::Command;
 use ev_core::vm::{GuestSystem, NicModel};
 
-use super::{Call, cd, new_vm, resolve};
+use super::{cd, new_vm};
+use crate::ops::{Call, resolve};
 
 pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done, ApiError> {
     let member = &call.member;

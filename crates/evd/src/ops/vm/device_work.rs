@@ -19,9 +19,10 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::ask_am::{ask_am, wrong_answer};
-use super::{Call, new_disks, resolve};
+use super::new_disks;
 use crate::app::App;
 use crate::between_hosts::ChangeDeviceHere;
+use crate::ops::{Call, resolve};
 use crate::pool::refusals::of_state;
 use crate::remote;
 

@@ -7,7 +7,8 @@ use ev_core::authority::Power;
 use ev_core::pool::Command;
 use ev_core::vm::{Boot, LibraryFile, Vm};
 
-use super::{Call, new_vm, resolve};
+use super::new_vm;
+use crate::ops::{Call, resolve};
 
 pub async fn change(call: &Call, vm: &str, change: CdChange) -> Result<Done, ApiError> {
     let member = &call.member;

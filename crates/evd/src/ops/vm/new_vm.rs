@@ -15,9 +15,10 @@ use ev_core::vm::{
 };
 use uuid::Uuid;
 
-use super::{Call, devices, disk_places, firmware, placement, resolve};
+use super::{devices, firmware};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, disk_places, placement, resolve};
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

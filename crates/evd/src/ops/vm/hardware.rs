@@ -18,9 +18,10 @@ use ev_core::vm::{
 use uuid::Uuid;
 
 use super::ask_am::check_manager;
-use super::own_disks::{self, Outdated};
-use super::{Call, cd, disk_places, jobs, labels, moves, new_disks, new_vm, placement, resolve};
+use super::{cd, labels, new_disks, new_vm};
 use crate::errors::refuse;
+use crate::ops::own_disks::{self, Outdated};
+use crate::ops::{Call, disk_places, jobs, moves, placement, resolve};
 use crate::pool::member::Member;
 use crate::pool::refusals::of_state;
 

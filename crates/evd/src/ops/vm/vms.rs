@@ -13,10 +13,11 @@ use ev_core::reserve::Newcomer;
 use ev_core::vm::{Desired, FIRMWARE_DISK_PLACE, Level, Vm};
 use uuid::Uuid;
 
-use super::own_disks::{self, Outdated};
-use super::{Call, firmware, images, jobs, labels, new_disks, new_vm, placement, reserve, resolve, view};
+use super::{firmware, labels, new_disks, new_vm};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
+use crate::ops::own_disks::{self, Outdated};
+use crate::ops::{Call, images, jobs, placement, reserve, resolve, view};
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {

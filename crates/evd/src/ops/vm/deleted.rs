@@ -4,8 +4,9 @@ use ev_api::ApiError;
 use ev_api::vm::{DeletedVmView, Done, VmRestore, VmView};
 use ev_core::pool::{Command, DeletedVm, PoolState};
 
-use super::{Call, resolve, vms};
+use super::vms;
 use crate::host::clock::timestamp;
+use crate::ops::{Call, resolve};
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<DeletedVmView>, ApiError> {

@@ -10,8 +10,8 @@ use ev_core::vm::{DiskConfig, FIRMWARE_DISK_PLACE, Firmware, Vm};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::Call;
 use crate::host::clock::unix_ms_now;
+use crate::ops::Call;
 
 /// How long a start waits for the second replica of a new firmware disk. It has half a megabyte.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,14 @@
+//! Operations on one VM: making, changing, starting and deleting it, and its consoles.
+
+pub mod ask_am;
+pub mod cd;
+pub mod console;
+pub mod deleted;
+pub mod device_work;
+pub mod devices;
+pub mod firmware;
+pub mod hardware;
+pub mod labels;
+pub mod new_disks;
+pub mod new_vm;
+pub mod vms;
