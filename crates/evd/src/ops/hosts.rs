@@ -13,7 +13,8 @@ use ev_core::vm::Vm;
 use ev_pool::VoterRole;
 use ev_snmp::Engine;
 
-use super::{Call, link_speed, maintenance, resolve, to_the_end, view};
+use super::protection::link_speed;
+use super::{Call, maintenance, resolve, to_the_end, view};
 use crate::errors::refuse;
 use crate::pool::heartbeats;
 use crate::pool::host_status;

@@ -8,7 +8,8 @@ use ev_core::jobs::{Answer, Converts};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, Outcome, PoolState};
 use uuid::Uuid;
 
-use super::{Call, conversions, placement, resolve};
+use super::protection::placement;
+use super::{Call, conversions, resolve};
 use crate::app::App;
 use crate::between_hosts::{Adopt, AdoptImage, ShowImageHere, ShowImageUploadHere};
 use crate::errors::internal;

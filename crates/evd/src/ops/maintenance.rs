@@ -18,7 +18,8 @@ use ev_core::pool::{
 use ev_core::vm::Level;
 
 use super::pool::who_works;
-use super::{Call, link_speed, resolve};
+use super::protection::link_speed;
+use super::{Call, resolve};
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;

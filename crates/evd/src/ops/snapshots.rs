@@ -29,9 +29,10 @@ pub use revert::carry_out as carry_out_revert;
 pub use room::check_host as check_room;
 pub use take::carry_out as carry_out_take;
 
+use super::protection::moves;
 use super::vm::ask_am::check_manager;
 use super::vm::device_work;
-use super::{Call, jobs, moves, resolve};
+use super::{Call, jobs, resolve};
 use crate::between_hosts::NewCopiesFor;
 use crate::errors::refuse;
 use crate::host::clock::timestamp;

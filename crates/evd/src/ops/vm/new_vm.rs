@@ -18,7 +18,8 @@ use uuid::Uuid;
 use super::{devices, firmware};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
-use crate::ops::{Call, disk_places, placement, resolve};
+use crate::ops::protection::placement;
+use crate::ops::{Call, disk_places, resolve};
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

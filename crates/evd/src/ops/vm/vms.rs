@@ -17,7 +17,8 @@ use super::{firmware, labels, new_disks, new_vm};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
 use crate::ops::own_disks::{self, Outdated};
-use crate::ops::{Call, images, jobs, placement, reserve, resolve, view};
+use crate::ops::protection::{placement, reserve};
+use crate::ops::{Call, images, jobs, resolve, view};
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {

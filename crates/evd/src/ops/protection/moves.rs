@@ -10,10 +10,10 @@ use ev_core::moves::{Room, Situation, Transfer, first_accepted, targets, transfe
 use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState, Refusal};
 use ev_core::vm::{Level, Vm};
 
-use super::maintenance::Known;
-use super::vm::device_work;
-use super::{Call, jobs, resolve};
 use crate::errors::refuse;
+use crate::ops::maintenance::Known;
+use crate::ops::vm::device_work;
+use crate::ops::{Call, jobs, resolve};
 use crate::pool::refusals::of_state;
 
 pub async fn begin(call: &Call, text: &str, request: VmMove) -> Result<Done, ApiError> {

@@ -10,8 +10,8 @@ use ev_core::ids::HostId;
 use ev_core::pool::{Command, JobKind, PoolState};
 use ev_core::vm::{Level, Vm};
 
-use super::{Call, jobs, resolve};
 use crate::errors::refuse;
+use crate::ops::{Call, jobs, resolve};
 
 /// How often another change of the record may come in between.
 const TRIES: u32 = 3;

@@ -15,9 +15,10 @@ use ev_core::processor;
 use ev_core::report::AmReport;
 use ev_core::vm::{Level, Vm};
 
+use super::link_speed;
 use super::placement::least_used;
-use super::{Call, disk_places, jobs, link_speed, resolve};
 use crate::errors::refuse;
+use crate::ops::{Call, disk_places, jobs, resolve};
 use crate::pool::member::Member;
 use crate::pool::reports::HostStatus;
 
