@@ -18,7 +18,8 @@ use ev_core::vm::{Level, Vm};
 use super::link_speed;
 use super::placement::least_used;
 use crate::errors::refuse;
-use crate::ops::{Call, disk_places, jobs, resolve};
+use crate::ops::disks::disk_places;
+use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::pool::reports::HostStatus;
 

@@ -20,9 +20,10 @@ use uuid::Uuid;
 use super::ask_am::check_manager;
 use super::{cd, labels, new_disks, new_vm};
 use crate::errors::refuse;
-use crate::ops::own_disks::{self, Outdated};
+use crate::ops::disks::disk_places;
+use crate::ops::disks::own_disks::{self, Outdated};
 use crate::ops::protection::{moves, placement};
-use crate::ops::{Call, disk_places, jobs, resolve};
+use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::pool::refusals::of_state;
 

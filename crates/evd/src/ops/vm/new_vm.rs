@@ -18,8 +18,9 @@ use uuid::Uuid;
 use super::{devices, firmware};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
+use crate::ops::disks::disk_places;
 use crate::ops::protection::placement;
-use crate::ops::{Call, disk_places, resolve};
+use crate::ops::{Call, resolve};
 use crate::pool::member::Member;
 use crate::pool::refusals;
 

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::{firmware, labels, new_disks, new_vm};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
-use crate::ops::own_disks::{self, Outdated};
+use crate::ops::disks::own_disks::{self, Outdated};
 use crate::ops::protection::{placement, reserve};
 use crate::ops::{Call, images, jobs, resolve, view};
 use crate::pool::member::Member;

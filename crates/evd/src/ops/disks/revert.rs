@@ -19,12 +19,12 @@ use ev_core::vm::Vm;
 use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
 
-use super::vm::ask_am::{ask_am, wrong_answer};
-use super::{Call, jobs, resolve};
 use crate::app::App;
 use crate::between_hosts::RevertVmHere;
 use crate::errors::{internal, refuse};
 use crate::host::clock::timestamp;
+use crate::ops::vm::ask_am::{ask_am, wrong_answer};
+use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::remote;
 

@@ -16,10 +16,10 @@ use ev_storage::{durable, folder};
 use rustix::process::geteuid;
 use uuid::Uuid;
 
-use super::{Call, resolve};
 use crate::app::App;
 use crate::between_hosts::{PrepareFolder, PreparedFolder};
 use crate::errors::{internal, refuse};
+use crate::ops::{Call, resolve};
 use crate::remote;
 use crate::stores::images::disk_fault;
 

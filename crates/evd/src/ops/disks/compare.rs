@@ -13,11 +13,11 @@ use ev_core::vm::Vm;
 use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
 
-use super::vm::ask_am::{ask_am, wrong_answer};
-use super::{Call, jobs, resolve};
 use crate::app::App;
 use crate::between_hosts::{CompareDisksHere, PutBlocksBackHere};
 use crate::errors::{internal, refuse};
+use crate::ops::vm::ask_am::{ask_am, wrong_answer};
+use crate::ops::{Call, jobs, resolve};
 use crate::remote;
 use crate::vms::process;
 

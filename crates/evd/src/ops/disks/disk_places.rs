@@ -15,10 +15,11 @@ use ev_core::vm::{DiskConfig, SECTOR_BYTES, Vm};
 use ev_storage::look::Found;
 use ev_storage::{alone, device, folder, look};
 
-use super::{Call, resolve, storages};
+use super::storages;
 use crate::between_hosts::{FoundDisk, LookAtDisk};
 use crate::errors::{internal, lacking, refuse};
 use crate::host::clock::timestamp;
+use crate::ops::{Call, resolve};
 use crate::pool::member::Member;
 use crate::remote;
 
