@@ -5,17 +5,13 @@
 
 pub mod audit;
 pub mod certificate;
-mod conversions;
 pub mod diagnostics;
 pub mod disks;
 pub mod events;
-pub mod exports;
 pub mod hand_over;
 pub mod hosts;
-pub mod images;
 mod isolation;
 pub mod jobs;
-pub mod library;
 pub mod licence;
 pub mod locate;
 pub mod maintenance;
@@ -35,6 +31,7 @@ pub mod sign_in;
 pub mod snapshots;
 pub mod snmp_readers;
 pub mod tokens;
+pub mod transfer;
 pub mod users;
 pub mod view;
 pub mod vm;

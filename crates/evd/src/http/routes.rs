@@ -22,11 +22,12 @@ use crate::ops::disks::own_disks::Outdated;
 use crate::ops::disks::{compare, disk_places, revert, storages};
 use crate::ops::protection::{moves, protect, switch};
 use crate::ops::snapshots::{check, here};
+use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{cd, deleted, device_work, devices, hardware, vms};
 use crate::ops::{
-    audit, certificate, diagnostics, events, exports, hand_over, hosts, images, jobs, library, licence, maintenance,
-    membership, networks, other_pools, pool, quorum_servers, receivers, resolve, second_factor, settings, sign_in,
-    snapshots, snmp_readers, tokens, users,
+    audit, certificate, diagnostics, events, hand_over, hosts, jobs, licence, maintenance, membership, networks,
+    other_pools, pool, quorum_servers, receivers, resolve, second_factor, settings, sign_in, snapshots, snmp_readers,
+    tokens, users,
 };
 use crate::pool::keys;
 

@@ -25,8 +25,9 @@ use crate::between_hosts::{
     UploadImageHere,
 };
 use crate::errors::internal;
+use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::console;
-use crate::ops::{Call, diagnostics, exports, images, library, resolve};
+use crate::ops::{Call, diagnostics, resolve};
 use crate::remote;
 
 /// Sends the request on as `on`, a request of another route.

@@ -12,8 +12,9 @@ use ev_core::snapshots::Wanted;
 use uuid::Uuid;
 
 use super::disks::{compare, revert};
+use super::transfer::{exports, images};
 use super::vm::{device_work, vms};
-use super::{Call, events, exports, images, snapshots, view};
+use super::{Call, events, snapshots, view};
 use crate::between_hosts::Export;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;

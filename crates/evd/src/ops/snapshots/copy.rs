@@ -15,8 +15,9 @@ use uuid::Uuid;
 use crate::between_hosts::{DiscardImageHere, ImageSnapshotHere, SnapshotDisk};
 use crate::errors::refuse;
 use crate::ops::protection::placement;
+use crate::ops::transfer::images;
 use crate::ops::vm::new_vm;
-use crate::ops::{Call, images, jobs, resolve};
+use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::remote;
 

@@ -22,8 +22,9 @@ use crate::between_hosts::{
     HASHED_BYTES_MAX, HashedPart, NewCopies, NewCopiesFor, Restore, SnapshotDisk, SnapshotInstant, SnapshotRoom,
 };
 use crate::errors::{internal, refuse};
+use crate::ops::Call;
+use crate::ops::transfer::images;
 use crate::ops::vm::ask_am::{ask_am, wrong_answer};
-use crate::ops::{Call, images};
 use crate::stores::files;
 use crate::vms::process;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::host::clock::{timestamp, unix_ms_now};
-use crate::ops::library::view as file;
+use crate::ops::transfer::library::view as file;
 use ev_api::devices::DevicesView;
 use ev_api::hardware::{self, RemovedDiskView, SizeView};
 use ev_api::vm::{

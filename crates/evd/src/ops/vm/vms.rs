@@ -18,7 +18,8 @@ use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
 use crate::ops::disks::own_disks::{self, Outdated};
 use crate::ops::protection::{placement, reserve};
-use crate::ops::{Call, images, jobs, resolve, view};
+use crate::ops::transfer::images;
+use crate::ops::{Call, jobs, resolve, view};
 use crate::pool::member::Member;
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {

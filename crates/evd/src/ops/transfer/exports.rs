@@ -13,9 +13,10 @@ use ev_core::vm::{Boot, DiskFormat, FIRMWARE_DISK_PLACE, Vm};
 use ev_image::ExportedMachine;
 use ev_image::ovf::{Machine, OwnSettings};
 
-use super::{Call, conversions, jobs, resolve, snapshots};
+use super::conversions;
 use crate::between_hosts::{Export, ExportHere, NewCopiesFor, RemoveExportHere};
 use crate::errors::{internal, refuse};
+use crate::ops::{Call, jobs, resolve, snapshots};
 use crate::pool::member::Member;
 use crate::pool::secrets::hash;
 use crate::remote;

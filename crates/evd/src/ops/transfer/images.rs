@@ -8,12 +8,13 @@ use ev_core::jobs::{Answer, Converts};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, Outcome, PoolState};
 use uuid::Uuid;
 
-use super::protection::placement;
-use super::{Call, conversions, resolve};
+use super::conversions;
 use crate::app::App;
 use crate::between_hosts::{Adopt, AdoptImage, ShowImageHere, ShowImageUploadHere};
 use crate::errors::internal;
 use crate::host::clock::unix_ms_now;
+use crate::ops::protection::placement;
+use crate::ops::{Call, resolve};
 use crate::remote;
 use crate::stores::files;
 use crate::stores::images::staged::Staged;

@@ -7,8 +7,8 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::PoolState;
 use ev_core::vm::{LibraryFile, Vm};
 
-use super::Call;
 use crate::errors::{internal, refuse};
+use crate::ops::Call;
 use crate::stores::library::upload::{Upload, refused};
 use crate::stores::unfinished::Turn;
 use crate::stores::uploads::{Part, UploadRoom, check_file_name};

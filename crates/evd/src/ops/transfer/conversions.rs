@@ -7,8 +7,8 @@ use ev_core::ids::HostId;
 use ev_core::jobs::{Answer, Conversion, Converts, Look};
 use uuid::Uuid;
 
-use super::Call;
 use crate::host::clock;
+use crate::ops::Call;
 
 /// How often the pool master asks a host how far a conversion is.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
