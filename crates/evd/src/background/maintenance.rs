@@ -7,7 +7,7 @@ use ev_core::maintenance::Steps;
 use ev_core::pool::Author;
 
 use crate::host::clock;
-use crate::ops::maintenance::Known;
+use crate::ops::members::maintenance::Known;
 use crate::pool::member::Member;
 
 /// How often the pool master checks the VMs while a host is not in service.

@@ -20,14 +20,14 @@ use crate::between_hosts::{
 };
 use crate::ops::disks::own_disks::Outdated;
 use crate::ops::disks::{compare, disk_places, revert, storages};
+use crate::ops::members::{hosts, maintenance, membership, networks, quorum_servers};
 use crate::ops::protection::{moves, protect, switch};
 use crate::ops::snapshots::{check, here};
 use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{cd, deleted, device_work, devices, hardware, vms};
 use crate::ops::{
-    audit, certificate, diagnostics, events, hand_over, hosts, jobs, licence, maintenance, membership, networks,
-    other_pools, pool, quorum_servers, receivers, resolve, second_factor, settings, sign_in, snapshots, snmp_readers,
-    tokens, users,
+    audit, certificate, diagnostics, events, hand_over, jobs, licence, other_pools, pool, receivers, resolve,
+    second_factor, settings, sign_in, snapshots, snmp_readers, tokens, users,
 };
 use crate::pool::keys;
 
@@ -50,7 +50,7 @@ fn this_host(routes: Routes) -> Routes {
 
 fn pool_wide(routes: Routes) -> Routes {
     routes
-        .on(async |call, LocateMember { member, at }| crate::ops::locate::locate(&call, &member, at).await)
+        .on(async |call, LocateMember { member, at }| crate::ops::members::locate::locate(&call, &member, at).await)
         .on(async |call, ShowPool {}| pool::show(&call).await)
         .on(async |call, RenewKeys {}| pool::renew_keys(&call).await)
         .on(async |call, ListEvents { since }| events::list(&call, since).await)

@@ -12,7 +12,8 @@ use ev_core::ids::MemberId;
 use ev_core::pool::{self, PoolState};
 use ev_pool::VoterRole;
 
-use super::{Call, events, isolation, networks, to_the_end};
+use super::members::{isolation, networks};
+use super::{Call, events, to_the_end};
 use crate::pool::member::Member;
 use crate::pool::{keys, secrets, web};
 

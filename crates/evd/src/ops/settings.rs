@@ -7,7 +7,8 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Action, Object, may};
 use ev_core::pool::{Command, OtherPoolsChange, Settings, plain_name};
 
-use super::{Call, isolation};
+use super::Call;
+use super::members::isolation;
 use crate::errors::{lacking, refuse};
 
 pub fn show(call: &Call) -> Result<SettingsView, ApiError> {

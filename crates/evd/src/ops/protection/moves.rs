@@ -11,7 +11,7 @@ use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState, Refusal};
 use ev_core::vm::{Level, Vm};
 
 use crate::errors::refuse;
-use crate::ops::maintenance::Known;
+use crate::ops::members::maintenance::Known;
 use crate::ops::vm::device_work;
 use crate::ops::{Call, jobs, resolve};
 use crate::pool::refusals::of_state;

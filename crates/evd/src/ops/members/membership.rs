@@ -6,10 +6,10 @@ use ev_api::pool::{JoinedPool, PoolAlone, PoolCreate, PoolCreated, PoolJoin, Poo
 use ev_api::vm::Done;
 use ev_api::{ApiError, VersionView};
 
-use super::{Call, to_the_end};
 use crate::app::App;
 use crate::between_hosts::{JoinAnswer, JoinRequest};
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, to_the_end};
 use crate::pool::{alone, create, join};
 
 pub async fn create(app: Arc<App>, request: PoolCreate) -> Result<PoolCreated, ApiError> {

@@ -16,8 +16,8 @@ use ev_wire::peer::PeerRequest;
 use ev_wire::quorum::Invitation;
 use uuid::Uuid;
 
-use super::{Call, resolve, to_the_end};
 use crate::errors::refuse;
+use crate::ops::{Call, resolve, to_the_end};
 use crate::pool::member::Member;
 
 /// How long a new quorum server may take to vote, and a removed one to be let go.

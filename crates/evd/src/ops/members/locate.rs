@@ -11,8 +11,8 @@ use ev_core::pool::{Command, Member as PoolMember, MemberKind};
 use ev_wire::peer::PeerRequest;
 use tokio::time::Instant;
 
-use super::Call;
 use crate::errors::refuse;
+use crate::ops::Call;
 use crate::pool::member::Member;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

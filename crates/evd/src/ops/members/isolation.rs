@@ -8,8 +8,8 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::PoolState;
 use ev_net::Ping;
 
-use super::Call;
 use crate::errors::refuse;
+use crate::ops::Call;
 use crate::pool::member::Member;
 
 /// How often the address is asked before it is refused, and how long each answer may take.

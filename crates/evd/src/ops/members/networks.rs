@@ -16,10 +16,10 @@ use ev_net::ports::vlan_name;
 use ev_net::{Links, LinksError, trial};
 use uuid::Uuid;
 
-use super::{Call, resolve};
 use crate::between_hosts::{CheckUplink, Uplink};
 use crate::errors::{internal, refuse};
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, resolve};
 use crate::pool::create::default_bridge;
 use crate::pool::heartbeats::SILENCE;
 use crate::pool::member::Member;

@@ -17,11 +17,11 @@ use ev_core::pool::{
 };
 use ev_core::vm::Level;
 
-use super::pool::who_works;
-use super::protection::link_speed;
-use super::{Call, resolve};
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
+use crate::ops::pool::who_works;
+use crate::ops::protection::link_speed;
+use crate::ops::{Call, resolve};
 use crate::pool::member::Member;
 
 /// What the pool master knows of the pool now.

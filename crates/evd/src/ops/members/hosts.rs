@@ -13,9 +13,10 @@ use ev_core::vm::Vm;
 use ev_pool::VoterRole;
 use ev_snmp::Engine;
 
-use super::protection::link_speed;
-use super::{Call, maintenance, resolve, to_the_end, view};
+use super::maintenance;
 use crate::errors::refuse;
+use crate::ops::protection::link_speed;
+use crate::ops::{Call, resolve, to_the_end, view};
 use crate::pool::heartbeats;
 use crate::pool::host_status;
 use crate::pool::keys;
