@@ -3,30 +3,22 @@
 //! Most functions run on the pool master. Where another host has to do something, the master asks that host, which runs the function whose name
 //! ends in `_here`. The functions of `membership` run on the host that the user asked.
 
-pub mod audit;
-pub mod certificate;
+pub mod access;
 pub mod diagnostics;
 pub mod disks;
 pub mod events;
-pub mod hand_over;
 pub mod jobs;
 pub mod licence;
 pub mod members;
-mod new_session;
 pub mod other_pools;
 pub mod pool;
 pub mod protection;
 pub mod receivers;
 pub mod resolve;
-mod roles;
-pub mod second_factor;
 pub mod settings;
-pub mod sign_in;
 pub mod snapshots;
 pub mod snmp_readers;
-pub mod tokens;
 pub mod transfer;
-pub mod users;
 pub mod view;
 pub mod vm;
 

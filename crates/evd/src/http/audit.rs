@@ -9,7 +9,7 @@ use ev_core::access::{Action, Caller};
 use super::Door;
 use super::auth::Known;
 use crate::app::App;
-use crate::ops::audit;
+use crate::ops::access::audit;
 
 /// Who asked, as people know him, and from where.
 #[derive(Clone)]

@@ -18,6 +18,7 @@ use crate::between_hosts::{
     PrepareFolder, PutBlocksBackHere, RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowImageHere,
     ShowImageUploadHere, ShowKeysHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere, VerifyAuditHere,
 };
+use crate::ops::access::{audit, certificate, hand_over, second_factor, sign_in, tokens, users};
 use crate::ops::disks::own_disks::Outdated;
 use crate::ops::disks::{compare, disk_places, revert, storages};
 use crate::ops::members::{hosts, maintenance, membership, networks, quorum_servers};
@@ -26,8 +27,7 @@ use crate::ops::snapshots::{check, here};
 use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{cd, deleted, device_work, devices, hardware, vms};
 use crate::ops::{
-    audit, certificate, diagnostics, events, hand_over, jobs, licence, other_pools, pool, receivers, resolve,
-    second_factor, settings, sign_in, snapshots, snmp_readers, tokens, users,
+    diagnostics, events, jobs, licence, other_pools, pool, receivers, resolve, settings, snapshots, snmp_readers,
 };
 use crate::pool::keys;
 

@@ -17,7 +17,7 @@ use super::Door;
 use super::answer::Instead;
 use crate::app::App;
 use crate::host::clock::unix_ms_now;
-use crate::ops::audit;
+use crate::ops::access::audit;
 use crate::remote::{PASSED_ON_FOR, SENT_BY_PAGE};
 
 const METHODS: HeaderValue = HeaderValue::from_static("GET, POST, PUT, DELETE");

@@ -6,7 +6,7 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Grant, Scope};
 use ev_core::pool::{PoolState, check_name};
 
-use super::resolve;
+use crate::ops::resolve;
 use crate::pool::refusals::of_state;
 
 /// Reads a role from a request. `field` is the name of its field, for error messages.

@@ -6,10 +6,11 @@ use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{Author, Command, FactorChange, Refusal, Sealed, SecondFactor, SignInCode, User};
 
-use super::{Call, receivers, sign_in};
+use super::sign_in;
 use crate::desk::OneTimeCode;
 use crate::errors::{internal, refuse};
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, receivers};
 use crate::pool::receivers::opened;
 use crate::pool::refusals;
 

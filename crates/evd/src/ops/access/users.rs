@@ -7,8 +7,9 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Caller, SignIn};
 use ev_core::pool::{Command, Invitation, PoolState, User};
 
-use super::{Call, audit, roles, sign_in};
+use super::{audit, roles, sign_in};
 use crate::host::clock::{timestamp, unix_ms_now};
+use crate::ops::Call;
 use crate::pool::refusals;
 use crate::pool::secrets::{fingerprint, hash, secret};
 

@@ -7,11 +7,11 @@ use ev_api::{ApiError, ErrorCode};
 use ev_audit::{Deed, Mark};
 use jiff::Timestamp;
 
-use super::Call;
 use crate::app::App;
 use crate::between_hosts::{ListAuditHere, VerifyAuditHere};
 use crate::errors::internal;
 use crate::host::audit::view;
+use crate::ops::Call;
 use crate::remote;
 
 const NEWEST_MAX: usize = 10_000;

@@ -10,9 +10,10 @@ use ev_api::user::{HandOver, SignedIn};
 use ev_core::pool::{self, Author, Command, Refusal, Session};
 
 use super::new_session::NewSession;
-use super::{Call, audit, sign_in};
+use super::{audit, sign_in};
 use crate::desk::OneTimeCode;
 use crate::host::clock::unix_ms_now;
+use crate::ops::Call;
 use crate::pool::refusals;
 use crate::pool::secrets::hash;
 

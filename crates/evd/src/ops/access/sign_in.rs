@@ -10,10 +10,11 @@ use ev_core::access::Needs;
 use ev_core::pool::{Author, Command, NAME_BYTES_MAX, Sealed, Session, SignInCode, User};
 
 use super::new_session::NewSession;
-use super::{Call, audit, receivers, second_factor, users};
+use super::{audit, second_factor, users};
 use crate::desk::{OneTimeCode, wrong_password};
 use crate::errors::{internal, lacking, refuse};
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, receivers};
 use crate::pool::receivers::opened;
 use crate::pool::secrets::{hash, secret};
 

@@ -6,9 +6,9 @@ use ev_api::user::SignedIn;
 use ev_core::features::FeatureLevel;
 use ev_core::pool::Session;
 
-use super::Call;
 use crate::desk::OneTimeCode;
 use crate::host::clock::{timestamp, unix_ms_now};
+use crate::ops::Call;
 use crate::pool::secrets::{fingerprint, hash, secret};
 
 pub struct NewSession {

@@ -14,9 +14,10 @@ use ev_core::pool::{
 };
 use ipnet::IpNet;
 
-use super::{Call, roles};
+use super::roles;
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
+use crate::ops::Call;
 use crate::pool::secrets::{self, API_TOKEN_VALID_S, fingerprint, hash, secret};
 
 /// How long the end of a token takes to be in this host's copy of the state.

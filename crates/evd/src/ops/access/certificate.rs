@@ -10,9 +10,9 @@ use ev_wire::identity::{CertificateFault, check_certificate, key_of_certificate}
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use super::{Call, receivers};
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
+use crate::ops::{Call, receivers};
 use crate::pool::web::{self, Key};
 
 /// Every member keeps it in the pool state.
