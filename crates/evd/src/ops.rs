@@ -4,20 +4,18 @@
 //! ends in `_here`. The functions of `membership` run on the host that the user asked.
 
 pub mod access;
+pub mod alerts;
 pub mod diagnostics;
 pub mod disks;
-pub mod events;
 pub mod jobs;
 pub mod licence;
 pub mod members;
 pub mod other_pools;
 pub mod pool;
 pub mod protection;
-pub mod receivers;
 pub mod resolve;
 pub mod settings;
 pub mod snapshots;
-pub mod snmp_readers;
 pub mod transfer;
 pub mod view;
 pub mod vm;

@@ -13,9 +13,10 @@ use tokio::time::Instant;
 
 use crate::app::App;
 use crate::feed::{Concerns, Told, stretch};
+use crate::ops::alerts::events;
 use crate::ops::members::hosts;
 use crate::ops::vm::vms;
-use crate::ops::{Call, events, jobs, pool};
+use crate::ops::{Call, jobs, pool};
 use crate::pool::member::Member;
 
 /// So often an object can change for a reader.

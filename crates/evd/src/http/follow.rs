@@ -28,7 +28,8 @@ use tokio::time::{Instant, timeout};
 use super::answer::Instead;
 use super::{auth, compressed};
 use crate::feed::{Concerns, Piece, Shot};
-use crate::ops::{Call, events};
+use crate::ops::Call;
+use crate::ops::alerts::events;
 use crate::remote;
 
 /// After this time without anything else, a beat is told.

@@ -19,6 +19,7 @@ use crate::between_hosts::{
     ShowImageUploadHere, ShowKeysHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere, VerifyAuditHere,
 };
 use crate::ops::access::{audit, certificate, hand_over, second_factor, sign_in, tokens, users};
+use crate::ops::alerts::{events, receivers, snmp_readers};
 use crate::ops::disks::own_disks::Outdated;
 use crate::ops::disks::{compare, disk_places, revert, storages};
 use crate::ops::members::{hosts, maintenance, membership, networks, quorum_servers};
@@ -26,9 +27,7 @@ use crate::ops::protection::{moves, protect, switch};
 use crate::ops::snapshots::{check, here};
 use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{cd, deleted, device_work, devices, hardware, vms};
-use crate::ops::{
-    diagnostics, events, jobs, licence, other_pools, pool, receivers, resolve, settings, snapshots, snmp_readers,
-};
+use crate::ops::{diagnostics, jobs, licence, other_pools, pool, resolve, settings, snapshots};
 use crate::pool::keys;
 
 /// One router behind both doors.

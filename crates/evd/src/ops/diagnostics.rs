@@ -10,7 +10,8 @@ use ev_wire::peer::{PeerRequest, PeerResponse};
 use jiff::Zoned;
 use serde_json::{Value, json};
 
-use super::{Call, events, jobs};
+use super::alerts::events;
+use super::{Call, jobs};
 use crate::diagnose::{self, OfPool, Part};
 use crate::errors::internal;
 use crate::pool::host_status;

@@ -11,10 +11,11 @@ use ev_core::pool::{Command, Job, JobKind, Outcome, PoolState};
 use ev_core::snapshots::Wanted;
 use uuid::Uuid;
 
+use super::alerts::events;
 use super::disks::{compare, revert};
 use super::transfer::{exports, images};
 use super::vm::{device_work, vms};
-use super::{Call, events, snapshots, view};
+use super::{Call, snapshots, view};
 use crate::between_hosts::Export;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;

@@ -12,8 +12,9 @@ use ev_core::ids::MemberId;
 use ev_core::pool::{self, PoolState};
 use ev_pool::VoterRole;
 
+use super::alerts::events;
 use super::members::{isolation, networks};
-use super::{Call, events, to_the_end};
+use super::{Call, to_the_end};
 use crate::pool::member::Member;
 use crate::pool::{keys, secrets, web};
 

@@ -12,7 +12,8 @@ use rustls::pki_types::pem::PemObject;
 
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
-use crate::ops::{Call, receivers};
+use crate::ops::Call;
+use crate::ops::alerts::receivers;
 use crate::pool::web::{self, Key};
 
 /// Every member keeps it in the pool state.

@@ -10,7 +10,8 @@ use super::sign_in;
 use crate::desk::OneTimeCode;
 use crate::errors::{internal, refuse};
 use crate::host::clock::unix_ms_now;
-use crate::ops::{Call, receivers};
+use crate::ops::Call;
+use crate::ops::alerts::receivers;
 use crate::pool::receivers::opened;
 use crate::pool::refusals;
 

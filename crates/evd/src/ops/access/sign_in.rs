@@ -14,7 +14,8 @@ use super::{audit, second_factor, users};
 use crate::desk::{OneTimeCode, wrong_password};
 use crate::errors::{internal, lacking, refuse};
 use crate::host::clock::unix_ms_now;
-use crate::ops::{Call, receivers};
+use crate::ops::Call;
+use crate::ops::alerts::receivers;
 use crate::pool::receivers::opened;
 use crate::pool::secrets::{hash, secret};
 

@@ -8,8 +8,8 @@ use ev_api::event::{AlertView, EventView, EventsSince};
 use ev_core::access::{Action, Object, may};
 use ev_core::pool::{Alert, AlertKind, Author, Causes, Event, EventKind, PoolState};
 
-use super::{Call, view};
 use crate::host::clock::unix_ms_now;
+use crate::ops::{Call, view};
 
 /// Longest that a question for new events is kept open.
 const WAIT_S_MAX: u64 = 30;

@@ -9,8 +9,9 @@ use ev_core::notify::concerns;
 use ev_core::pool::{self, Command, PoolState, Receiver, Sealed, Target};
 use ev_notify::{Message, check_watch_url, check_webhook};
 
-use super::{Call, snmp_readers};
+use super::snmp_readers;
 use crate::errors::{internal, refuse};
+use crate::ops::Call;
 use crate::pool::receivers::tell;
 
 /// How long a server may take for a test: a person waits for it.

@@ -5,8 +5,9 @@ use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{self, Command, SnmpReader, snmp_secret_fault};
 
-use super::{Call, receivers};
+use super::receivers;
 use crate::errors::refuse;
+use crate::ops::Call;
 
 /// Longest name of a user of SNMP 3.
 const USER_MAX: usize = 32;
