@@ -1,5 +1,6 @@
 //! What each command does to the pool state. Deterministic: every member comes to the same result.
 
+use super::access::tokens::AdminTokenInfo;
 use super::author::Author;
 use super::command::{Command, Outcome, Stamped};
 use super::compared::Compared;
@@ -9,7 +10,6 @@ use super::names::check_name;
 use super::networks::Network;
 use super::refusal::Refusal;
 use super::state::{PoolInfo, PoolState};
-use super::tokens::AdminTokenInfo;
 use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;
 use crate::vm::{MoveWay, Moving};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::WebAuthority;
+use super::access::second_factor::{FactorChange, SignInCode};
 use super::alerts::Severity;
 use super::author::Author;
 use super::command::Command;
 use super::event_kind::EventKind;
 use super::maintenance::MaintenanceChange;
 use super::receivers::Way;
-use super::second_factor::{FactorChange, SignInCode};
 use super::state::PoolState;
 use super::storages::StorageChange;
 use crate::access::{Grant, Role};

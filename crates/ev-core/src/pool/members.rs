@@ -7,12 +7,12 @@ pub use ev_types::keys::MemberKind;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use super::access::keys::KeyHash;
+use super::access::tokens::{TokenPurpose, UsedBy};
 use super::command::Outcome;
-use super::keys::KeyHash;
 use super::names::check_name;
 use super::refusal::Refusal;
 use super::state::PoolState;
-use super::tokens::{TokenPurpose, UsedBy};
 use crate::ids::MemberId;
 use crate::processor::Offer;
 

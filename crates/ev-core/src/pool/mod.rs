@@ -11,13 +11,13 @@
 //! wrote a command, `alone` what remains when a host continues without the others, `second_factor` which codes a user signs in with, `once` which
 //! requests were carried out already. Times and random identities come inside the commands: applying reads no clock.
 
+mod access;
 mod alert_cure;
 mod alert_kind;
 mod alert_story;
 mod alerts;
 mod alone;
 mod apply;
-mod audit;
 mod author;
 mod authority;
 mod causes;
@@ -31,8 +31,6 @@ mod features;
 pub(crate) mod fixtures;
 mod hardware;
 mod jobs;
-mod keys;
-mod labels;
 mod maintenance;
 mod members;
 mod moves;
@@ -42,7 +40,6 @@ mod once;
 mod other_pools;
 mod receivers;
 mod refusal;
-mod second_factor;
 mod set_back;
 mod settings;
 mod signed;
@@ -51,16 +48,22 @@ mod state;
 mod storages;
 #[cfg(test)]
 mod tests;
-mod tokens;
-mod users;
 mod vms;
-mod web;
 
+pub use access::audit::{AuditMark, MARKED_DAYS_MAX};
+pub use access::keys::{Impostor, KeyHash, KnownMembers, Proof, SharedKeysInfo};
+pub use access::labels::{LABELS_MAX, check_labels};
+pub use access::second_factor::{FactorChange, SecondFactor, SignInCode};
+pub use access::tokens::{
+    ADMIN_TOKENS_MAX, AdminTokenInfo, NETWORKS_OF_TOKEN_MAX, TOKEN_ID_DIGITS, TOKENS_MAX, Token, TokenPurpose,
+    TokenRights, TokenUse, UsedBy, token_id,
+};
+pub use access::users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_USER_MAX, Session, USERS_MAX, User};
+pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
 pub use alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
 pub use alert_story::{Causes, Story};
 pub use alerts::{ALERTS_MAX, Alert, Severity};
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
-pub use audit::{AuditMark, MARKED_DAYS_MAX};
 pub use author::Author;
 pub use causes::{Cause, SAME_CAUSE_MS};
 pub use command::{Command, Outcome, Stamped};
@@ -71,8 +74,6 @@ pub use events::{EVENTS_MAX, Event};
 pub use features::{Admission, FEATURES_SETTLE_MS, Support};
 pub use hardware::{HardwareChange, HardwareNews, REMOVED_DISKS_MAX};
 pub use jobs::{DeviceWork, JOBS_MAX, Job, JobEnd, JobKind, When};
-pub use keys::{Impostor, KeyHash, KnownMembers, Proof, SharedKeysInfo};
-pub use labels::{LABELS_MAX, check_labels};
 pub use maintenance::{Exit, Leaving, Maintenance, MaintenanceChange, Purpose, Stage, Until, needs_host};
 pub use members::{CpuFacts, MEMBERS_MAX, Member, MemberKind, MemoryTracking};
 pub use names::{NAME_BYTES_MAX, check_name};
@@ -84,18 +85,11 @@ pub use receivers::{
     snmp_secret_fault,
 };
 pub use refusal::Refusal;
-pub use second_factor::{FactorChange, SecondFactor, SignInCode};
 pub use settings::{Settings, SettingsFault};
 pub use signed::{SignedEntries, Signer, Unsigned};
 pub use snapshots::{SNAPSHOTS_MAX, SNAPSHOTS_OF_VM_MAX, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding};
 pub use state::{PoolInfo, PoolState};
 pub use storages::{DEFAULT_STORAGE, STORAGES_MAX, Storage, StorageChange};
-pub use tokens::{
-    ADMIN_TOKENS_MAX, AdminTokenInfo, NETWORKS_OF_TOKEN_MAX, TOKEN_ID_DIGITS, TOKENS_MAX, Token, TokenPurpose,
-    TokenRights, TokenUse, UsedBy, token_id,
-};
-pub use users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_USER_MAX, Session, USERS_MAX, User};
 pub use vms::{NewVm, VMS_MAX};
-pub use web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
 
 pub use crate::report::Stranger;

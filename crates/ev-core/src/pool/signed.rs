@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::keys::KeyHash;
+use super::access::keys::KeyHash;
 use super::state::PoolState;
 use crate::ids::MemberId;
 

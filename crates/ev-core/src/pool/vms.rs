@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::access::labels::check_labels;
 use super::author::Author;
 use super::authority;
 use super::command::Outcome;
 use super::event_kind::EventKind;
 use super::hardware::{self, Applied};
 use super::jobs::JobKind;
-use super::labels::check_labels;
 use super::names::check_name;
 use super::refusal::Refusal;
 use super::snapshots::check_not_reverting;

@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::ids::HostId;
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Days of which the last mark is kept.
 pub const MARKED_DAYS_MAX: usize = 31;
@@ -25,7 +25,12 @@ pub struct AuditMark {
 
 impl PoolState {
     /// The pool master's clock counts, so that no host can push out its older marks.
-    pub(super) fn mark_audit(&mut self, unix_ms: u64, host: HostId, mark: AuditMark) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn mark_audit(
+        &mut self,
+        unix_ms: u64,
+        host: HostId,
+        mark: AuditMark,
+    ) -> Result<Outcome, Refusal> {
         let mark = AuditMark { unix_ms, ..mark };
         if !self.members.contains_key(&host) {
             return Err(Refusal::NoSuchMember);

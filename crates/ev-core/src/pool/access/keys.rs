@@ -4,10 +4,10 @@
 pub use ev_types::keys::{Impostor, KeyHash, KnownMembers, Proof};
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::ids::MemberId;
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Most keys of former members that are kept. With its key a former member is told that it was removed.
 const FORMER_KEYS_MAX: usize = 64;
@@ -46,7 +46,7 @@ impl PoolState {
         }
     }
 
-    pub(super) fn set_member_key(&mut self, id: MemberId, key: KeyHash) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_member_key(&mut self, id: MemberId, key: KeyHash) -> Result<Outcome, Refusal> {
         if !self.members.contains_key(&id) {
             return Err(Refusal::NoSuchMember);
         }
@@ -62,7 +62,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn renew_keys(&mut self, keys: SharedKeysInfo) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn renew_keys(&mut self, keys: SharedKeysInfo) -> Result<Outcome, Refusal> {
         if keys.generation != self.shared_keys.generation + 1 {
             return Err(Refusal::KeysRenewedMeanwhile);
         }

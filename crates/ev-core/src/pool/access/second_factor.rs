@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::receivers::Sealed;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use super::users::User;
+use crate::pool::command::Outcome;
+use crate::pool::receivers::Sealed;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// What a user signs in with after the password.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +94,7 @@ impl SecondFactor {
 
 impl User {
     /// Accepts a code if the user has a second factor.
-    pub(super) fn take_code(&mut self, code: Option<&SignInCode>) -> Result<(), Refusal> {
+    pub(in crate::pool) fn take_code(&mut self, code: Option<&SignInCode>) -> Result<(), Refusal> {
         match (&mut self.second_factor, code) {
             (None, _) => Ok(()),
             (Some(factor), Some(code)) => factor.take(code),
@@ -112,7 +112,11 @@ impl PoolState {
         user.second_factor.is_none() && user.grants.iter().any(|grant| grant.role >= from)
     }
 
-    pub(super) fn change_second_factor(&mut self, name: &str, change: FactorChange) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn change_second_factor(
+        &mut self,
+        name: &str,
+        change: FactorChange,
+    ) -> Result<Outcome, Refusal> {
         let user = self.user(name)?;
         match change {
             FactorChange::Offer { secret, code } => {

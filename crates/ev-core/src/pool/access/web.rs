@@ -6,11 +6,11 @@ use std::net::IpAddr;
 pub use ev_types::names::{covers, is_dns_name, plain_name};
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::members::Member;
-use super::receivers::Sealed;
-use super::refusal::Refusal;
-use super::state::PoolState;
+use crate::pool::command::Outcome;
+use crate::pool::members::Member;
+use crate::pool::receivers::Sealed;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Most names that people can enter for the API; one more is refused.
 pub const API_NAMES_MAX: usize = 20;
@@ -140,7 +140,7 @@ impl PoolState {
         names.iter().any(|pattern| is_entered(pattern) || is_of_host(pattern))
     }
 
-    pub(super) fn set_api_names(&mut self, names: BTreeSet<String>) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_api_names(&mut self, names: BTreeSet<String>) -> Result<Outcome, Refusal> {
         if names.len() > API_NAMES_MAX {
             return Err(Refusal::TooMany(API_NAMES_MAX));
         }
@@ -152,7 +152,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_web_authority(&mut self, authority: WebAuthority) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_web_authority(&mut self, authority: WebAuthority) -> Result<Outcome, Refusal> {
         // A removed host could know its key.
         if authority.generation != self.shared_keys.generation {
             return Err(Refusal::KeysRenewedMeanwhile);
@@ -161,7 +161,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_certificate(&mut self, certificate: Option<OwnCertificate>) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_certificate(&mut self, certificate: Option<OwnCertificate>) -> Result<Outcome, Refusal> {
         if certificate.is_none() && self.web.certificate.is_none() {
             return Err(Refusal::NoCertificate);
         }

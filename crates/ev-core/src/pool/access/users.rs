@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::names::check_name;
-use super::receivers::Sealed;
-use super::refusal::Refusal;
 use super::second_factor::{SecondFactor, SignInCode};
-use super::state::PoolState;
 use crate::access::{Grant, Role, Scope, SignIn};
 use crate::features::FeatureLevel;
+use crate::pool::command::Outcome;
+use crate::pool::names::check_name;
+use crate::pool::receivers::Sealed;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Most users; one more is refused.
 pub const USERS_MAX: usize = 200;
@@ -132,7 +132,12 @@ impl PoolState {
         if is_valid { Ok(name) } else { Err(Refusal::InvitationUnknown) }
     }
 
-    pub(super) fn set_user(&mut self, unix_ms: u64, name: String, grants: Vec<Grant>) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_user(
+        &mut self,
+        unix_ms: u64,
+        name: String,
+        grants: Vec<Grant>,
+    ) -> Result<Outcome, Refusal> {
         check_name(&name)?;
         if self.users.len() >= USERS_MAX && !self.users.contains_key(&name) {
             return Err(Refusal::TooMany(USERS_MAX));
@@ -149,13 +154,13 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn invite_user(&mut self, name: &str, invitation: Invitation) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn invite_user(&mut self, name: &str, invitation: Invitation) -> Result<Outcome, Refusal> {
         self.user(name)?.invitation = Some(invitation);
         Ok(Outcome::Done)
     }
 
     /// Whoever knew the old password is signed out.
-    pub(super) fn set_password(
+    pub(in crate::pool) fn set_password(
         &mut self,
         unix_ms: u64,
         invitation: &str,
@@ -168,7 +173,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_user(&mut self, name: &str) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn remove_user(&mut self, name: &str) -> Result<Outcome, Refusal> {
         self.user(name)?;
         self.users.remove(name);
         self.sessions.retain(|_, session| session.user != name);
@@ -177,7 +182,7 @@ impl PoolState {
     }
 
     /// `password` is the one that was checked. The user can have set another one meanwhile.
-    pub(super) fn begin_session(
+    pub(in crate::pool) fn begin_session(
         &mut self,
         hash: String,
         session: Session,
@@ -204,7 +209,7 @@ impl PoolState {
     }
 
     /// The new session is as old as the one that it continues, so the code gives nobody more than that one can do.
-    pub(super) fn hand_over_session(&mut self, unix_ms: u64, how: HandOver) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn hand_over_session(&mut self, unix_ms: u64, how: HandOver) -> Result<Outcome, Refusal> {
         let HandOver { code, hash, from, next } = how;
         let session = Session { from, hand_over: Some(next), ..self.handed_over(&code, unix_ms)?.clone() };
         for old in self.sessions.values_mut() {
@@ -228,7 +233,12 @@ impl PoolState {
     }
 
     /// The user did something, or gave the password again.
-    pub(super) fn use_session(&mut self, unix_ms: u64, hash: &str, is_proved: bool) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn use_session(
+        &mut self,
+        unix_ms: u64,
+        hash: &str,
+        is_proved: bool,
+    ) -> Result<Outcome, Refusal> {
         let session = self.sessions.get_mut(hash).ok_or(Refusal::SignedOut)?;
         session.active_unix_ms = unix_ms;
         if is_proved {
@@ -237,12 +247,12 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn end_session(&mut self, hash: &str) -> Outcome {
+    pub(in crate::pool) fn end_session(&mut self, hash: &str) -> Outcome {
         self.sessions.remove(hash);
         Outcome::Done
     }
 
-    pub(super) fn user(&mut self, name: &str) -> Result<&mut User, Refusal> {
+    pub(in crate::pool) fn user(&mut self, name: &str) -> Result<&mut User, Refusal> {
         self.users.get_mut(name).ok_or_else(|| Refusal::NoSuchUser(name.to_owned()))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::command::Outcome;
-use super::names::check_name;
-use super::refusal::Refusal;
-use super::state::PoolState;
-use super::vms::too_many;
 use crate::access::{Object, Scope};
 use crate::ids::VmId;
+use crate::pool::command::Outcome;
+use crate::pool::names::check_name;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
+use crate::pool::vms::too_many;
 
 /// Most labels of one VM.
 pub const LABELS_MAX: usize = 20;
@@ -39,7 +39,7 @@ impl PoolState {
         }
     }
 
-    pub(super) fn set_labels(&mut self, id: VmId, labels: BTreeSet<String>) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_labels(&mut self, id: VmId, labels: BTreeSet<String>) -> Result<Outcome, Refusal> {
         check_labels(&labels)?;
         self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?.labels = labels;
         Ok(Outcome::Done)

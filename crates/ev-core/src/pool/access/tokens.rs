@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::author::Author;
-use super::command::Outcome;
-use super::names::NAME_BYTES_MAX;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::access::{Grant, highest_role};
+use crate::pool::author::Author;
+use crate::pool::command::Outcome;
+use crate::pool::names::NAME_BYTES_MAX;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Most one-time tokens that were neither used nor have expired; one more is refused.
 pub const TOKENS_MAX: usize = 100;
@@ -124,7 +124,9 @@ impl AdminTokenInfo {
     }
 }
 
-pub(super) fn admin_tokens<'de, D: Deserializer<'de>>(source: D) -> Result<BTreeMap<String, AdminTokenInfo>, D::Error> {
+pub(in crate::pool) fn admin_tokens<'de, D: Deserializer<'de>>(
+    source: D,
+) -> Result<BTreeMap<String, AdminTokenInfo>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Form {
@@ -150,7 +152,7 @@ impl PoolState {
     }
 
     /// Adds a token, or gives one that is there other rights.
-    pub(super) fn add_admin_token(
+    pub(in crate::pool) fn add_admin_token(
         &mut self,
         unix_ms: u64,
         by: Option<&Author>,
@@ -170,7 +172,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn add_limited_token(
+    pub(in crate::pool) fn add_limited_token(
         &mut self,
         unix_ms: u64,
         by: Option<&Author>,
@@ -188,14 +190,14 @@ impl PoolState {
         Ok(outcome)
     }
 
-    pub(super) fn note_token_use(&mut self, unix_ms: u64, hash: &str, from: IpAddr) -> Outcome {
+    pub(in crate::pool) fn note_token_use(&mut self, unix_ms: u64, hash: &str, from: IpAddr) -> Outcome {
         if let Some(token) = self.admin_tokens.get_mut(hash) {
             token.last_use = Some(TokenUse { unix_ms, from });
         }
         Outcome::Done
     }
 
-    pub(super) fn revoke_admin_token(&mut self, hash_start: &str) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn revoke_admin_token(&mut self, hash_start: &str) -> Result<Outcome, Refusal> {
         let mut meant = self.admin_tokens.keys().filter(|hash| hash.starts_with(hash_start));
         match (meant.next().cloned(), meant.next()) {
             (Some(hash), None) => self.admin_tokens.remove(&hash),
@@ -205,7 +207,7 @@ impl PoolState {
     }
 
     /// Drops tokens that can never be used again, so that their number stays small.
-    pub(super) fn add_token(&mut self, unix_ms: u64, hash: String, token: Token) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn add_token(&mut self, unix_ms: u64, hash: String, token: Token) -> Result<Outcome, Refusal> {
         self.tokens.retain(|_, old| !old.used && unix_ms < old.expires_unix_ms);
         if self.tokens.len() >= TOKENS_MAX {
             return Err(Refusal::TooMany(TOKENS_MAX));
