@@ -23,10 +23,10 @@
 
 pub use ev_types::continuation::Continuation;
 
-use super::alert_kind::AlertKind;
 use super::authority::without_replicas_on;
 use super::command::Outcome;
-use super::event_kind::EventKind;
+use super::events::alert_kind::AlertKind;
+use super::events::event_kind::EventKind;
 use super::members::{MEMBERS_MAX, Member, MemberKind};
 use super::refusal::Refusal;
 use super::state::PoolState;

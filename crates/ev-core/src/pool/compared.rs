@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::command::Outcome;
-use super::event_kind::{EventKind, Repaired};
+use super::events::event_kind::{EventKind, Repaired};
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::ids::{DiskId, HostId, VmId};

@@ -1,17 +1,28 @@
 //! Events: what happened. Most are left behind by a command when it is applied.
 
+pub(super) mod receivers;
+
+pub(super) mod causes;
+
+pub(super) mod alert_story;
+
+pub(super) mod alert_cure;
+
+pub(super) mod alert_kind;
+
+pub(super) mod alerts;
+
+pub(super) mod event_kind;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use super::WebAuthority;
 use super::access::second_factor::{FactorChange, SignInCode};
-use super::alerts::Severity;
 use super::author::Author;
 use super::command::Command;
-use super::event_kind::EventKind;
 use super::maintenance::MaintenanceChange;
-use super::receivers::Way;
 use super::state::PoolState;
 use super::storages::StorageChange;
 use crate::access::{Grant, Role};
@@ -20,6 +31,9 @@ use crate::features::FeatureLevel;
 use crate::ids::VmId;
 use crate::tolerant::or_default;
 use crate::vm::{MoveWay, Moving, Vm};
+use alerts::Severity;
+use event_kind::EventKind;
+use receivers::Way;
 
 /// People are asked to import a web authority that lasts this much longer than the one before: a year.
 const IMPORTED_AGAIN_MS: u64 = 365 * 24 * 3_600_000;

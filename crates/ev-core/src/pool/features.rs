@@ -9,7 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::event_kind::EventKind;
+use super::events::event_kind::EventKind;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::features::FeatureLevel;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::author::Author;
 use super::command::{Command, Outcome};
-use super::event_kind::EventKind;
+use super::events::event_kind::EventKind;
 use super::refusal::Refusal;
 use super::snapshots::SnapshotChange;
 use super::state::PoolState;

@@ -12,19 +12,13 @@
 //! requests were carried out already. Times and random identities come inside the commands: applying reads no clock.
 
 mod access;
-mod alert_cure;
-mod alert_kind;
-mod alert_story;
-mod alerts;
 mod alone;
 mod apply;
 mod author;
 mod authority;
-mod causes;
 mod command;
 mod compared;
 mod deleted;
-mod event_kind;
 mod events;
 mod features;
 #[cfg(test)]
@@ -38,7 +32,6 @@ mod names;
 mod networks;
 mod once;
 mod other_pools;
-mod receivers;
 mod refusal;
 mod set_back;
 mod settings;
@@ -60,16 +53,20 @@ pub use access::tokens::{
 };
 pub use access::users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_USER_MAX, Session, USERS_MAX, User};
 pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
-pub use alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
-pub use alert_story::{Causes, Story};
-pub use alerts::{ALERTS_MAX, Alert, Severity};
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use author::Author;
-pub use causes::{Cause, SAME_CAUSE_MS};
 pub use command::{Command, Outcome, Stamped};
 pub use compared::{CLOCKS_DIFFER_MS_MAX, Compared};
 pub use deleted::{DELETED_MAX, DeletedVm, Disposal, FilesOwner, PURGED_MAX};
-pub use event_kind::{EventKind, Repaired};
+pub use events::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
+pub use events::alert_story::{Causes, Story};
+pub use events::alerts::{ALERTS_MAX, Alert, Severity};
+pub use events::causes::{Cause, SAME_CAUSE_MS};
+pub use events::event_kind::{EventKind, Repaired};
+pub use events::receivers::{
+    Mail, MailSecurity, RECEIVERS_MAX, Receiver, Sealed, Snmp, SnmpReader, SnmpVersion, Target, WatchUrl, Way, Webhook,
+    snmp_secret_fault,
+};
 pub use events::{EVENTS_MAX, Event};
 pub use features::{Admission, FEATURES_SETTLE_MS, Support};
 pub use hardware::{HardwareChange, HardwareNews, REMOVED_DISKS_MAX};
@@ -80,10 +77,6 @@ pub use names::{NAME_BYTES_MAX, check_name};
 pub use networks::{MTU_DEFAULT, NETWORKS_MAX, Network, NetworkSettings};
 pub use once::{DoneRequest, KEY_BYTES_MAX, KEYS_MAX};
 pub use other_pools::{ADDRESSES_MAX, OTHER_POOLS_MAX, OtherPool, OtherPools, OtherPoolsChange};
-pub use receivers::{
-    Mail, MailSecurity, RECEIVERS_MAX, Receiver, Sealed, Snmp, SnmpReader, SnmpVersion, Target, WatchUrl, Way, Webhook,
-    snmp_secret_fault,
-};
 pub use refusal::Refusal;
 pub use settings::{Settings, SettingsFault};
 pub use signed::{SignedEntries, Signer, Unsigned};

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use super::authority::without_replicas_on;
 use super::command::Outcome;
-use super::event_kind::EventKind;
+use super::events::event_kind::EventKind;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::ids::{HostId, StorageId};

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use super::authority;
 use super::command::Outcome;
-use super::event_kind::EventKind;
+use super::events::event_kind::EventKind;
 use super::jobs::JobKind;
 use super::names::check_name;
 use super::refusal::Refusal;

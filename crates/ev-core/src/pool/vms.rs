@@ -8,7 +8,7 @@ use super::access::labels::check_labels;
 use super::author::Author;
 use super::authority;
 use super::command::Outcome;
-use super::event_kind::EventKind;
+use super::events::event_kind::EventKind;
 use super::hardware::{self, Applied};
 use super::jobs::JobKind;
 use super::names::check_name;

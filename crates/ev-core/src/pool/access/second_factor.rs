@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::users::User;
 use crate::pool::command::Outcome;
-use crate::pool::receivers::Sealed;
+use crate::pool::events::receivers::Sealed;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 

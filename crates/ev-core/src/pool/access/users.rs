@@ -6,8 +6,8 @@ use super::second_factor::{SecondFactor, SignInCode};
 use crate::access::{Grant, Role, Scope, SignIn};
 use crate::features::FeatureLevel;
 use crate::pool::command::Outcome;
+use crate::pool::events::receivers::Sealed;
 use crate::pool::names::check_name;
-use crate::pool::receivers::Sealed;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 

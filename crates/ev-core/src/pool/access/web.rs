@@ -7,8 +7,8 @@ pub use ev_types::names::{covers, is_dns_name, plain_name};
 use serde::{Deserialize, Serialize};
 
 use crate::pool::command::Outcome;
+use crate::pool::events::receivers::Sealed;
 use crate::pool::members::Member;
-use crate::pool::receivers::Sealed;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 

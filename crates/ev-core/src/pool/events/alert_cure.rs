@@ -1,9 +1,9 @@
 //! Says what a person should do about each kind of alert.
 
 use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
-use super::compared::Compared;
-use super::maintenance::Purpose;
 use crate::ids::VmId;
+use crate::pool::compared::Compared;
+use crate::pool::maintenance::Purpose;
 use crate::troubles::{About, DiskFault, PathFault};
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \

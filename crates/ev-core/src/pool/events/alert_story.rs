@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::alert_kind::{AlertKind, listed};
 use super::alerts::Alert;
-use super::state::PoolState;
 use crate::authority::Power;
 use crate::ids::{HostId, VmId};
+use crate::pool::state::PoolState;
 use crate::troubles::{About, PathFault};
 use crate::vm::{Desired, Level, Vm};
 

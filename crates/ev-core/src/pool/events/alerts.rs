@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 
 use super::alert_kind::AlertKind;
-use super::command::Outcome;
 use super::event_kind::EventKind;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::ids::{HostId, MemberId, VmId};
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::tolerant::or_default;
 use crate::troubles::{DiskFault, PathFault};
 
@@ -59,7 +59,7 @@ impl Alert {
 }
 
 impl PoolState {
-    pub(super) fn raise_alert(&mut self, key: String, mut alert: Alert) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn raise_alert(&mut self, key: String, mut alert: Alert) -> Result<Outcome, Refusal> {
         match self.alerts.get(&key) {
             Some(old) if old.text == alert.text && old.severity == alert.severity => return Ok(Outcome::Done),
             Some(old) => alert.since_unix_ms = old.since_unix_ms,
@@ -72,7 +72,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn clear_alert(&mut self, key: &str, unix_ms: u64) -> Outcome {
+    pub(in crate::pool) fn clear_alert(&mut self, key: &str, unix_ms: u64) -> Outcome {
         if let Some(alert) = self.alerts.remove(key) {
             let kind = alert.kind.map(|alert| EventKind::AlertOver { alert });
             self.add_told(unix_ms, Severity::Info, alert.object, format!("over: {}", alert.text), kind);

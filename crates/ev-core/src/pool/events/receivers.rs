@@ -5,12 +5,12 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Severity;
-use super::command::Outcome;
-use super::names::check_name;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::features::FeatureLevel;
 use crate::ids::MemberId;
+use crate::pool::command::Outcome;
+use crate::pool::names::check_name;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 
 /// Most receivers, and most readers by SNMP; one more is refused.
 pub const RECEIVERS_MAX: usize = 20;
@@ -180,7 +180,7 @@ impl fmt::Debug for Sealed {
 
 impl PoolState {
     /// Adds a receiver, or changes one. It is told of what happens from now on.
-    pub(super) fn set_receiver(&mut self, name: String, to: Target) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_receiver(&mut self, name: String, to: Target) -> Result<Outcome, Refusal> {
         check_name(&name)?;
         // Events that did not concern the receiver until now are not sent later.
         let known = self.receivers.get(&name).filter(|known| known.to.least <= to.least && !self.is_watch_url(&name));
@@ -193,22 +193,22 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_receiver(&mut self, name: &str) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn remove_receiver(&mut self, name: &str) -> Result<Outcome, Refusal> {
         self.receivers.remove(name).map(|_| Outcome::Done).ok_or_else(|| Refusal::NoSuchReceiver(name.to_owned()))
     }
 
     /// Whether the receiver of this name is a watch URL.
-    pub(super) fn is_watch_url(&self, name: &str) -> bool {
+    pub(in crate::pool) fn is_watch_url(&self, name: &str) -> bool {
         self.receivers.get(name).is_some_and(|receiver| matches!(receiver.to.way, Way::WatchUrl(_)))
     }
 
-    pub(super) fn set_tells(&mut self, id: MemberId, receivers: u32) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_tells(&mut self, id: MemberId, receivers: u32) -> Result<Outcome, Refusal> {
         self.members.get(&id).ok_or(Refusal::NoSuchMember)?;
         self.tells.insert(id, receivers);
         Ok(Outcome::Done)
     }
 
-    pub(super) fn set_snmp_reader(&mut self, name: String, reader: SnmpReader) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn set_snmp_reader(&mut self, name: String, reader: SnmpReader) -> Result<Outcome, Refusal> {
         check_name(&name)?;
         if !self.snmp_readers.contains_key(&name) && self.snmp_readers.len() >= RECEIVERS_MAX {
             return Err(Refusal::TooMany(RECEIVERS_MAX));
@@ -217,12 +217,12 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn remove_snmp_reader(&mut self, name: &str) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn remove_snmp_reader(&mut self, name: &str) -> Result<Outcome, Refusal> {
         self.snmp_readers.remove(name).map(|_| Outcome::Done).ok_or_else(|| Refusal::NoSuchReader(name.to_owned()))
     }
 
     /// Notes which message is sent next, unless an earlier one has not arrived yet.
-    pub(super) fn note_message(&mut self, name: &str, told: u64, newest: u64) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn note_message(&mut self, name: &str, told: u64, newest: u64) -> Result<Outcome, Refusal> {
         let receiver = self.receiver_mut(name)?;
         receiver.note_told(told);
         // A command can be carried out late, when its events have arrived already.
@@ -232,7 +232,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn receiver_told(&mut self, name: &str, number: u64) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn receiver_told(&mut self, name: &str, number: u64) -> Result<Outcome, Refusal> {
         self.receiver_mut(name)?.note_told(number);
         Ok(Outcome::Done)
     }

@@ -7,10 +7,10 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::alerts::Severity;
-use super::compared::Compared;
 use super::event_kind::{called, named};
-use super::maintenance::Purpose;
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
+use crate::pool::compared::Compared;
+use crate::pool::maintenance::Purpose;
 use crate::troubles::{About, DiskFault, PathFault};
 
 /// What is wrong with the object of an alert. Names in the fields are those of the moment at which it began.
@@ -333,7 +333,7 @@ impl AlertKind {
 const NAMES_MAX: usize = 5;
 
 /// `a`, `a and b`, `a, b and c`.
-pub(super) fn listed(names: &[String]) -> String {
+pub(in crate::pool) fn listed(names: &[String]) -> String {
     match names {
         [] => String::new(),
         [one] => one.clone(),

@@ -32,11 +32,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::alert_kind::AlertKind;
-use super::command::Command;
-use super::maintenance::MaintenanceChange;
-use super::state::PoolState;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{HostId, VmId};
+use crate::pool::command::Command;
+use crate::pool::maintenance::MaintenanceChange;
+use crate::pool::state::PoolState;
 use crate::vm::{Desired, Level, Vm};
 
 /// If a cause had no event for this time, and its host is neither down nor out of service, the next loss on the host has a
@@ -62,7 +62,7 @@ impl Cause {
 
 /// The cause of the events that a command adds.
 #[derive(Debug, Default)]
-pub(super) struct Tie {
+pub(in crate::pool) struct Tie {
     /// Number of the first event with this cause. `None`: the command's own first event.
     cause: Option<u64>,
     /// The VMs that lose something on a host.
@@ -203,7 +203,7 @@ impl Before<'_> {
 
 impl PoolState {
     /// The causes that can have more events at this time.
-    pub(super) fn causes_at(&self, unix_ms: u64) -> BTreeMap<HostId, Cause> {
+    pub(in crate::pool) fn causes_at(&self, unix_ms: u64) -> BTreeMap<HostId, Cause> {
         let mut causes = self.causes.clone();
         causes.retain(|host, cause| {
             if self.is_away(*host) || cause.is_recent(unix_ms) {
@@ -217,12 +217,17 @@ impl PoolState {
 
     /// The cause of the events that a command will add. `None`: they have no cause in common with other events.
     /// `causes` are those of [`Self::causes_at`].
-    pub(super) fn tie_before(&self, unix_ms: u64, causes: &BTreeMap<HostId, Cause>, command: &Command) -> Option<Tie> {
+    pub(in crate::pool) fn tie_before(
+        &self,
+        unix_ms: u64,
+        causes: &BTreeMap<HostId, Cause>,
+        command: &Command,
+    ) -> Option<Tie> {
         Before { state: self, causes, unix_ms }.tie(command)
     }
 
     /// Notes the cause in the events that a command has added. `first` is the number of the first of these events.
-    pub(super) fn tie_events(&mut self, unix_ms: u64, first: u64, tie: Tie) {
+    pub(in crate::pool) fn tie_events(&mut self, unix_ms: u64, first: u64, tie: Tie) {
         if self.next_event == first {
             return;
         }

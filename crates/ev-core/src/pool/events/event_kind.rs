@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 
 use super::alert_kind::AlertKind;
 use super::alerts::Severity;
-use super::compared::Compared;
-use super::hardware::HardwareNews;
-use super::maintenance::Purpose;
 use crate::access::Role;
 use crate::features::FeatureLevel;
+use crate::pool::compared::Compared;
+use crate::pool::hardware::HardwareNews;
+use crate::pool::maintenance::Purpose;
 use crate::vm::{Boot, Desired, Devices, NicModel};
 
 /// What has happened to the object of an event. Fields name hosts as they were called then.
@@ -233,12 +233,12 @@ impl EventKind {
 }
 
 /// What something is called, if it has a name.
-pub(super) fn called(name: &str) -> String {
+pub(in crate::pool) fn called(name: &str) -> String {
     if name.is_empty() { String::new() } else { format!(" ({name})") }
 }
 
 /// The name of a storage, after a word. The default folder has none.
-pub(super) fn named(storage: Option<&str>) -> String {
+pub(in crate::pool) fn named(storage: Option<&str>) -> String {
     storage.map_or_else(String::new, |name| format!(" {name}"))
 }
 
