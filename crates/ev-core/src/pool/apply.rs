@@ -3,13 +3,13 @@
 use super::access::tokens::AdminTokenInfo;
 use super::author::Author;
 use super::command::{Command, Outcome, Stamped};
-use super::compared::Compared;
 use super::jobs::JobEnd;
 use super::members::Member;
 use super::names::check_name;
 use super::networks::Network;
 use super::refusal::Refusal;
 use super::state::{PoolInfo, PoolState};
+use super::vms::compared::Compared;
 use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;
 use crate::vm::{MoveWay, Moving};

@@ -24,7 +24,7 @@ use super::author::Author;
 use super::command::Command;
 use super::maintenance::MaintenanceChange;
 use super::state::PoolState;
-use super::storages::StorageChange;
+use super::vms::storages::StorageChange;
 use crate::access::{Grant, Role};
 use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;

@@ -1,15 +1,17 @@
 //! The pool state: one Raft state machine that every member applies, command by command, to the same result.
 //!
-//! `state` says what it holds, `command` what can be asked, `apply` which function then does it, `refusal` why not. Each kind of object has a file with its
-//! fields, its rules and its limits: `members`, `maintenance`, `networks`, `storages`, `tokens`, `settings`, `vms`, `labels`, `snapshots`, `jobs`, `receivers`, `web`,
-//! `other_pools`, `alerts`, `events` (with their texts in `alert_kind`, `alert_cure`, `alert_story` and `event_kind`). `author` says who asked. A new kind of object is a new file, a
-//! field of [`PoolState`], and a line for each command.
+//! `state` says what it holds, `command` what can be asked, `apply` which function then does it, `refusal` why not, and `author` who
+//! asked. Each kind of object has a file with its fields, its rules and its limits. A new kind of object is a new file, a field of
+//! [`PoolState`], and a line for each command.
 //!
-//! Rules that concern several kinds: `authority` says which changes of a VM's record are allowed, `hardware` when a guest gets or loses a device,
-//! `moves` how a VM gets to another host, `causes` which events have the same cause, `compared` what comparisons found, `deleted` when a VM's files
-//! may be removed, `features` what all members understand, `set_back` what an older state of a host's storage means, `signed` whether a pool master
-//! wrote a command, `alone` what remains when a host continues without the others, `second_factor` which codes a user signs in with, `once` which
-//! requests were carried out already. Times and random identities come inside the commands: applying reads no clock.
+//! - `vms` has VMs with their hardware, snapshots, moves and storages, and says when their files may be removed.
+//! - `events` has events and alerts with their texts, their causes and their receivers.
+//! - `access` has users, tokens, keys and certificates.
+//!
+//! Rules that concern several kinds: `authority` says which changes of a VM's record are allowed, `features` what all members
+//! understand, `set_back` what an older state of a host's storage means, `signed` whether a pool master wrote a command, `alone` what
+//! remains when a host continues without the others, and `once` which requests were carried out already. Times and random identities
+//! come inside the commands: applying reads no clock.
 
 mod access;
 mod alone;
@@ -17,17 +19,13 @@ mod apply;
 mod author;
 mod authority;
 mod command;
-mod compared;
-mod deleted;
 mod events;
 mod features;
 #[cfg(test)]
 pub(crate) mod fixtures;
-mod hardware;
 mod jobs;
 mod maintenance;
 mod members;
-mod moves;
 mod names;
 mod networks;
 mod once;
@@ -36,9 +34,7 @@ mod refusal;
 mod set_back;
 mod settings;
 mod signed;
-mod snapshots;
 mod state;
-mod storages;
 #[cfg(test)]
 mod tests;
 mod vms;
@@ -56,8 +52,6 @@ pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, 
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use author::Author;
 pub use command::{Command, Outcome, Stamped};
-pub use compared::{CLOCKS_DIFFER_MS_MAX, Compared};
-pub use deleted::{DELETED_MAX, DeletedVm, Disposal, FilesOwner, PURGED_MAX};
 pub use events::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
 pub use events::alert_story::{Causes, Story};
 pub use events::alerts::{ALERTS_MAX, Alert, Severity};
@@ -69,7 +63,6 @@ pub use events::receivers::{
 };
 pub use events::{EVENTS_MAX, Event};
 pub use features::{Admission, FEATURES_SETTLE_MS, Support};
-pub use hardware::{HardwareChange, HardwareNews, REMOVED_DISKS_MAX};
 pub use jobs::{DeviceWork, JOBS_MAX, Job, JobEnd, JobKind, When};
 pub use maintenance::{Exit, Leaving, Maintenance, MaintenanceChange, Purpose, Stage, Until, needs_host};
 pub use members::{CpuFacts, MEMBERS_MAX, Member, MemberKind, MemoryTracking};
@@ -80,9 +73,14 @@ pub use other_pools::{ADDRESSES_MAX, OTHER_POOLS_MAX, OtherPool, OtherPools, Oth
 pub use refusal::Refusal;
 pub use settings::{Settings, SettingsFault};
 pub use signed::{SignedEntries, Signer, Unsigned};
-pub use snapshots::{SNAPSHOTS_MAX, SNAPSHOTS_OF_VM_MAX, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding};
 pub use state::{PoolInfo, PoolState};
-pub use storages::{DEFAULT_STORAGE, STORAGES_MAX, Storage, StorageChange};
+pub use vms::compared::{CLOCKS_DIFFER_MS_MAX, Compared};
+pub use vms::deleted::{DELETED_MAX, DeletedVm, Disposal, FilesOwner, PURGED_MAX};
+pub use vms::hardware::{HardwareChange, HardwareNews, REMOVED_DISKS_MAX};
+pub use vms::snapshots::{
+    SNAPSHOTS_MAX, SNAPSHOTS_OF_VM_MAX, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding,
+};
+pub use vms::storages::{DEFAULT_STORAGE, STORAGES_MAX, Storage, StorageChange};
 pub use vms::{NewVm, VMS_MAX};
 
 pub use crate::report::Stranger;

@@ -1,5 +1,17 @@
 //! VMs: created, renamed, placed on hosts, told to run or stop. `deleted` has what follows their deletion.
 
+pub(super) mod compared;
+
+pub(super) mod storages;
+
+pub(super) mod deleted;
+
+pub(super) mod moves;
+
+pub(super) mod snapshots;
+
+pub(super) mod hardware;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -9,11 +21,9 @@ use super::author::Author;
 use super::authority;
 use super::command::Outcome;
 use super::events::event_kind::EventKind;
-use super::hardware::{self, Applied};
 use super::jobs::JobKind;
 use super::names::check_name;
 use super::refusal::Refusal;
-use super::snapshots::check_not_reverting;
 use super::state::PoolState;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
 use crate::ids::{DiskId, Generation, HostId, VmId};
@@ -21,6 +31,8 @@ use crate::vm::{
     Boot, DISKS_MAX, Desired, Devices, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, KeptReplicas, LeftBy, Level,
     NICS_MAX, SECTOR_BYTES, Vm, VmConfig,
 };
+use hardware::Applied;
+use snapshots::check_not_reverting;
 
 /// Most VMs of a pool; one more is refused. Each has a TCP port for its AMs.
 pub const VMS_MAX: usize = 1_000;

@@ -2,8 +2,8 @@
 
 use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
 use crate::ids::VmId;
-use crate::pool::compared::Compared;
 use crate::pool::maintenance::Purpose;
+use crate::pool::vms::compared::Compared;
 use crate::troubles::{About, DiskFault, PathFault};
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \

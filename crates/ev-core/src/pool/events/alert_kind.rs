@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Severity;
 use super::event_kind::{called, named};
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
-use crate::pool::compared::Compared;
 use crate::pool::maintenance::Purpose;
+use crate::pool::vms::compared::Compared;
 use crate::troubles::{About, DiskFault, PathFault};
 
 /// What is wrong with the object of an alert. Names in the fields are those of the moment at which it began.

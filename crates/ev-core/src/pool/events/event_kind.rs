@@ -7,9 +7,9 @@ use super::alert_kind::AlertKind;
 use super::alerts::Severity;
 use crate::access::Role;
 use crate::features::FeatureLevel;
-use crate::pool::compared::Compared;
-use crate::pool::hardware::HardwareNews;
 use crate::pool::maintenance::Purpose;
+use crate::pool::vms::compared::Compared;
+use crate::pool::vms::hardware::HardwareNews;
 use crate::vm::{Boot, Desired, Devices, NicModel};
 
 /// What has happened to the object of an event. Fields name hosts as they were called then.

@@ -20,15 +20,15 @@ use std::collections::BTreeSet;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use super::authority;
-use super::command::Outcome;
-use super::refusal::Refusal;
 use super::snapshots::check_not_reverting;
-use super::state::PoolState;
-use super::vms::{check_disk, too_many};
+use super::{check_disk, too_many};
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, VmId};
+use crate::pool::authority;
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::vm::{Bus, DISKS_MAX, Device, Devices, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk, Size, Vm};
 
 /// Most removed disks in the record of a VM. If there are more, the oldest purged disk is dropped from the record. Disks
@@ -84,7 +84,7 @@ pub enum HardwareChange {
 }
 
 impl HardwareChange {
-    pub(super) fn needs(&self) -> FeatureLevel {
+    pub(in crate::pool) fn needs(&self) -> FeatureLevel {
         if matches!(self, Self::CpuModel { .. }) { FeatureLevel::PROCESSOR_MODELS } else { FeatureLevel::HOT_PLUG }
     }
 }
@@ -117,13 +117,13 @@ pub enum HardwareNews {
 
 /// When a command is applied, and at which feature level.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Applied {
-    pub(super) unix_ms: u64,
-    pub(super) features: FeatureLevel,
+pub(in crate::pool) struct Applied {
+    pub(in crate::pool) unix_ms: u64,
+    pub(in crate::pool) features: FeatureLevel,
 }
 
 impl PoolState {
-    pub(super) fn change_hardware(
+    pub(in crate::pool) fn change_hardware(
         &mut self,
         unix_ms: u64,
         id: VmId,
@@ -230,7 +230,7 @@ impl PoolState {
     }
 
     /// The text of the event about a change. `self` and `vm` are the state before the change.
-    pub(super) fn news_of(&self, vm: &Vm, change: &HardwareChange) -> Option<HardwareNews> {
+    pub(in crate::pool) fn news_of(&self, vm: &Vm, change: &HardwareChange) -> Option<HardwareNews> {
         let number = |device: Device| match device {
             Device::Disk(id) => vm.config.place_of(id),
             Device::Nic(mac) => vm.config.nics.iter().find(|nic| nic.mac == mac).map(|nic| nic.place),
@@ -400,7 +400,7 @@ fn take_size(vm: &mut Vm) {
 
 /// Applies all changes that wait for the VM's start. Returns the disks that were removed. `keeps_disks`: the disks are
 /// removed only at the start after this one.
-pub(super) fn at_start(vm: &mut Vm, at: Applied, keeps_disks: bool) -> Vec<DiskId> {
+pub(in crate::pool) fn at_start(vm: &mut Vm, at: Applied, keeps_disks: bool) -> Vec<DiskId> {
     vm.config.boot = vm.boot_of_next_start();
     vm.next_boot = None;
     if let Some(devices) = vm.next_devices.take() {

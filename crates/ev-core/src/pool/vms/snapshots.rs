@@ -23,16 +23,16 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::authority;
-use super::command::Outcome;
-use super::events::event_kind::EventKind;
-use super::jobs::JobKind;
-use super::names::check_name;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::authority::{AuthorityChange, Power};
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, SnapshotId, VmId};
+use crate::pool::authority;
+use crate::pool::command::Outcome;
+use crate::pool::events::event_kind::EventKind;
+use crate::pool::jobs::JobKind;
+use crate::pool::names::check_name;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::vm::{Vm, VmConfig};
 
 /// Most snapshots of one VM that people have asked for; one more is refused.
@@ -143,7 +143,7 @@ pub enum SnapshotChange {
 
 impl SnapshotChange {
     /// The feature level that a member needs to apply this change.
-    pub(super) fn needs(&self) -> FeatureLevel {
+    pub(in crate::pool) fn needs(&self) -> FeatureLevel {
         match self {
             Self::Release { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::KeepSingle | Self::Fetched { .. } => FeatureLevel::FETCHED_SNAPSHOTS,
@@ -248,7 +248,7 @@ impl PoolState {
         Err(Refusal::SnapshotIsFilled { vm, name: open.name.clone() })
     }
 
-    pub(super) fn change_snapshot(
+    pub(in crate::pool) fn change_snapshot(
         &mut self,
         unix_ms: u64,
         id: SnapshotId,
@@ -496,7 +496,7 @@ impl PoolState {
 
     /// A VM has other hosts now. A host that it has left completes no copy. Below feature level 9, that host keeps a copy
     /// only if no host of the VM has one.
-    pub(super) fn place_snapshots(&mut self, unix_ms: u64, vm: VmId, hosts: &BTreeSet<HostId>) {
+    pub(in crate::pool) fn place_snapshots(&mut self, unix_ms: u64, vm: VmId, hosts: &BTreeSet<HostId>) {
         let mut lost = Vec::new();
         let awaits_proof = self.features >= FeatureLevel::PROVED_DELETIONS;
         for (id, snapshot) in self.snapshots.iter_mut().filter(|(_, snapshot)| snapshot.vm == vm) {
@@ -517,7 +517,7 @@ impl PoolState {
     }
 
     /// A host has left the pool, and its copies with it.
-    pub(super) fn forget_snapshots_on(&mut self, host: HostId) {
+    pub(in crate::pool) fn forget_snapshots_on(&mut self, host: HostId) {
         for snapshot in self.snapshots.values_mut() {
             snapshot.hosts.remove(&host);
             snapshot.unfinished.remove(&host);
@@ -541,7 +541,7 @@ impl PoolState {
 
 /// # Errors
 /// The VM's disks are going back to a snapshot.
-pub(super) fn check_not_reverting(vm: &Vm) -> Result<(), Refusal> {
+pub(in crate::pool) fn check_not_reverting(vm: &Vm) -> Result<(), Refusal> {
     if vm.reverting.is_some() { Err(Refusal::Reverting(vm.name.clone())) } else { Ok(()) }
 }
 

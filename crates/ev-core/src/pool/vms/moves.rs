@@ -15,19 +15,19 @@
 
 use std::collections::BTreeSet;
 
-use super::authority;
-use super::command::Outcome;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{HostId, VmId};
+use crate::pool::authority;
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::vm::{KeptReplicas, LeftBy, Level, MoveWay, MovedFrom, Moving, Vm};
 
 const MILLIS_PER_SECOND: u64 = 1_000;
 
 impl PoolState {
-    pub(super) fn begin_move(&mut self, id: VmId, moving: Moving) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn begin_move(&mut self, id: VmId, moving: Moving) -> Result<Outcome, Refusal> {
         let vm = self.vms.get(&id).ok_or(Refusal::NoSuchVm)?;
         if !self.hosts().any(|member| member.id == moving.to) {
             return Err(Refusal::NoSuchMember);
@@ -64,7 +64,7 @@ impl PoolState {
     }
 
     /// Ends a move, wherever the VM is by now. Without a move nothing changes.
-    pub(super) fn end_move(&mut self, unix_ms: u64, id: VmId) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn end_move(&mut self, unix_ms: u64, id: VmId) -> Result<Outcome, Refusal> {
         let vm = self.vms.get(&id).ok_or(Refusal::NoSuchVm)?;
         let Some(moving) = vm.moving else { return Ok(Outcome::Done) };
         let mut new = Vm { moving: None, ..vm.clone() };

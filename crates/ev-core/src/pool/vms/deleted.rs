@@ -14,14 +14,14 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::authority;
-use super::command::Outcome;
-use super::refusal::Refusal;
-use super::state::PoolState;
-use super::vms::VMS_MAX;
+use super::VMS_MAX;
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{Generation, HostId, PoolId, VmId};
+use crate::pool::authority;
+use crate::pool::command::Outcome;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::report::Stranger;
 use crate::vm::{Desired, KeptReplicas, LeftBy, Level, Vm};
 
@@ -98,7 +98,7 @@ impl PoolState {
     }
 
     /// A VM has other hosts. Those that it has left keep their replicas until [`Self::release_replicas`].
-    pub(super) fn keep_replicas(&self, old: &Vm, new: &mut Vm, kept: KeptReplicas) {
+    pub(in crate::pool) fn keep_replicas(&self, old: &Vm, new: &mut Vm, kept: KeptReplicas) {
         // All members must get the same state, and those of earlier releases keep no such list.
         if self.features >= FeatureLevel::PROVED_DELETIONS {
             new.kept_on.extend(old.hosts.iter().map(|host| (*host, kept)));
@@ -107,7 +107,12 @@ impl PoolState {
     }
 
     /// `seen`: the record under which another host has proved its replicas.
-    pub(super) fn release_replicas(&mut self, id: VmId, host: HostId, seen: Generation) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn release_replicas(
+        &mut self,
+        id: VmId,
+        host: HostId,
+        seen: Generation,
+    ) -> Result<Outcome, Refusal> {
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
         if vm.authority.generation != seen {
             return Err(Refusal::Superseded(vm.authority.clone()));
@@ -116,7 +121,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn delete_vm(&mut self, id: VmId, unix_ms: u64) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn delete_vm(&mut self, id: VmId, unix_ms: u64) -> Result<Outcome, Refusal> {
         let vm = self.vms.get(&id).ok_or(Refusal::NoSuchVm)?;
         if vm.authority.power != Power::Off || vm.desired == Desired::Running {
             return Err(Refusal::VmRuns(vm.name.clone()));
@@ -137,7 +142,7 @@ impl PoolState {
     }
 
     /// Brings a deleted VM back, off, with the replicas of those hosts that are still members.
-    pub(super) fn restore_vm(&mut self, id: VmId, name: Option<String>) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn restore_vm(&mut self, id: VmId, name: Option<String>) -> Result<Outcome, Refusal> {
         let mut vm = self.deleted.get(&id).ok_or(Refusal::NoSuchDeletedVm)?.vm.clone();
         vm.name = name.unwrap_or(vm.name);
         self.check_vm_name(&vm.name)?;
@@ -161,7 +166,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    pub(super) fn purge_vm(&mut self, id: VmId, unix_ms: u64) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn purge_vm(&mut self, id: VmId, unix_ms: u64) -> Result<Outcome, Refusal> {
         self.deleted.remove(&id).ok_or(Refusal::NoSuchDeletedVm)?;
         if self.purged.len() >= PURGED_MAX {
             let oldest = self.purged.iter().min_by_key(|(_, at)| **at).map(|(id, _)| *id);

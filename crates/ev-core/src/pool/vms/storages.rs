@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::names::check_name;
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::ids::{DiskId, HostId, StorageId, VmId};
+use crate::pool::command::Outcome;
+use crate::pool::names::check_name;
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::replica_place::{GivenReplica, ReplicaPlace, StorageFolder};
 use crate::vm::{DiskConfig, Vm};
 
@@ -46,7 +46,7 @@ pub enum StorageChange {
 }
 
 impl PoolState {
-    pub(super) fn change_storages(&mut self, unix_ms: u64, change: StorageChange) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn change_storages(&mut self, unix_ms: u64, change: StorageChange) -> Result<Outcome, Refusal> {
         match change {
             StorageChange::Add { name, host, folder } => self.add_storage(unix_ms, name, host, folder),
             StorageChange::Remove { name, host } => self.remove_storage(&name, host),
@@ -148,7 +148,7 @@ impl PoolState {
     }
 
     /// Forgets these folders. A VM that gets a replica on such a host later has it in the host's default folder.
-    pub(super) fn forget_folders(&mut self, is_gone: impl Fn(HostId, StorageId) -> bool) {
+    pub(in crate::pool) fn forget_folders(&mut self, is_gone: impl Fn(HostId, StorageId) -> bool) {
         let mut gone = Vec::new();
         for storage in self.storages.values_mut() {
             storage.folders.retain(|host, folder| {
@@ -184,7 +184,10 @@ impl PoolState {
     }
 
     /// Whether the replicas of disks, each with its number, can lie where their configurations say.
-    pub(super) fn check_places<'a>(&self, disks: impl Iterator<Item = (usize, &'a DiskConfig)>) -> Result<(), Refusal> {
+    pub(in crate::pool) fn check_places<'a>(
+        &self,
+        disks: impl Iterator<Item = (usize, &'a DiskConfig)>,
+    ) -> Result<(), Refusal> {
         let mut named = BTreeSet::new();
         for (index, disk) in disks {
             for (host, place) in &disk.storages {

@@ -4,11 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::Outcome;
-use super::events::event_kind::{EventKind, Repaired};
-use super::refusal::Refusal;
-use super::state::PoolState;
 use crate::ids::{DiskId, HostId, VmId};
+use crate::pool::command::Outcome;
+use crate::pool::events::event_kind::{EventKind, Repaired};
+use crate::pool::refusal::Refusal;
+use crate::pool::state::PoolState;
 use crate::report::{Comparison, Difference};
 
 /// Clocks of two hosts that differ by more are taken to be wrong.
@@ -71,7 +71,7 @@ impl Compared {
 }
 
 impl PoolState {
-    pub(super) fn disk_compared(
+    pub(in crate::pool) fn disk_compared(
         &mut self,
         unix_ms: u64,
         vm: VmId,
