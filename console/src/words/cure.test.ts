@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import source from "../../../crates/ev-core/src/pool/alert_kind.rs?raw";
+import source from "../../../crates/ev-core/src/pool/events/alert_kind.rs?raw";
 import { cure } from "./cure";
 
 /** What a person has to do at the machine itself. The pool's hosts can't say the first one at all. */
