@@ -12,8 +12,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls_pki_types::ServerName;
-use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use uuid::Uuid;
@@ -109,11 +109,6 @@ pub fn empty_body() -> Body {
     whole_body(Bytes::new())
 }
 
-fn json_body(value: &impl Serialize) -> Result<Body, ClientError> {
-    let bytes = serde_json::to_vec(value).map_err(ClientError::Unreadable)?;
-    Ok(whole_body(Bytes::from(bytes)))
-}
-
 /// Path and query of a request.
 ///
 /// # Errors
@@ -143,18 +138,31 @@ impl Client {
     pub async fn ask<R: Route>(&self, request: R) -> Result<R::Answer, ClientError> {
         const { assert!(!matches!(R::ROW.verb, Verb::Upload | Verb::Download | Verb::Connect | Verb::Follow | Verb::Text)) }
         let (key, query, body) = request.parts();
-        let (address, once) = (address::<R>(&key, &query)?, Uuid::new_v4().to_string());
-        let request = || {
-            Request::builder()
-                .method(R::ROW.verb.method())
-                .uri(&address)
-                .header(header::CONTENT_TYPE, "application/json")
-                .header("Idempotency-Key", &once)
-                .body(json_body(&body)?)
-                .map_err(broken)
-        };
+        let body = Bytes::from(serde_json::to_vec(&body).map_err(ClientError::Unreadable)?);
         // Only this answer can be made from what the pool remembers.
         let is_done = TypeId::of::<R::Answer>() == TypeId::of::<Done>();
+        let answer = self.ask_with_json(R::ROW.verb, &address::<R>(&key, &query)?, &body, is_done).await?;
+        serde_json::from_slice(&answer).map_err(ClientError::Unreadable)
+    }
+
+    /// The part of [`Self::ask`] that is the same for all routes, and so is compiled once.
+    async fn ask_with_json(
+        &self,
+        verb: Verb,
+        address: &str,
+        body: &Bytes,
+        is_done: bool,
+    ) -> Result<Bytes, ClientError> {
+        let once = Uuid::new_v4().to_string();
+        let request = || {
+            Request::builder()
+                .method(verb.method())
+                .uri(address)
+                .header(header::CONTENT_TYPE, "application/json")
+                .header("Idempotency-Key", &once)
+                .body(whole_body(body.clone()))
+                .map_err(broken)
+        };
         let work = async {
             let mut broke_at: Option<Instant> = None;
             loop {
@@ -174,8 +182,7 @@ impl Client {
             }
         };
         let timeout = self.answer_timeout;
-        let response = tokio::time::timeout(timeout, work).await.map_err(|_| ClientError::TimedOut(timeout))??;
-        serde_json::from_slice(&response).map_err(ClientError::Unreadable)
+        tokio::time::timeout(timeout, work).await.map_err(|_| ClientError::TimedOut(timeout))?
     }
 
     /// Sends a file, whose body can be made again for each host that is tried.
@@ -390,13 +397,6 @@ async fn read_error(response: Response<Incoming>) -> Result<ApiError, ClientErro
 /// `text` as one segment of a path or value of a query.
 #[must_use]
 pub fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }

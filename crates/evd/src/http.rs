@@ -173,7 +173,6 @@ mod tests {
 
     use super::*;
     use answer::Instead;
-    use ev_api::routes::AddNetwork;
 
     const POOL: PoolId = PoolId(uuid::Uuid::from_u128(1));
 
@@ -195,7 +194,7 @@ mod tests {
         let mut client = connect(Router::new().route(
             "/",
             post(async |request| {
-                request::whole::<AddNetwork>(String::new(), request).await.map(|_| "done").map_err(Instead::from)
+                request::Asked::receive(String::new(), request, true).await.map(|_| "done").map_err(Instead::from)
             }),
         ));
         client

@@ -6,9 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::response::Response;
-use ev_api::route::{Nothing, Route};
+use ev_api::route::{Nothing, Route, Row};
 use ev_api::token::AdminToken;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::ids::HostId;
@@ -63,14 +63,25 @@ pub async fn ask<R: Route<Query = Nothing>>(
 ) -> Result<R::Answer, ApiError> {
     let (key, Nothing {}, body) = request.parts();
     let body = serde_json::to_vec(&body).map_err(|error| internal("encoding a request", &error))?;
+    parse(&ask_with_json(member, host, &R::ROW, &key, body).await?)
+}
+
+/// The part of [`ask`] that is the same for all routes, and so is compiled once.
+async fn ask_with_json(
+    member: &Member,
+    host: &PoolMember,
+    row: &Row,
+    key: &str,
+    body: Vec<u8>,
+) -> Result<Bytes, ApiError> {
     let request = Request::builder()
-        .method(R::ROW.verb.method())
-        .uri(R::ROW.path_of(&key))
+        .method(row.verb.method())
+        .uri(row.path_of(key))
         .header(header::HOST, "host")
         .header(header::CONTENT_TYPE, "application/json")
         .body(Body::from(body))
         .map_err(|error| internal("making a request", &error))?;
-    json(forward(member, api_of(host)?, request).await?).await
+    answer(forward(member, api_of(host)?, request).await?).await
 }
 
 /// Sends `request` to the host whose API is at `to`, and answers what that answers; joins both byte streams after an upgrade.
@@ -220,16 +231,22 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// # Errors
 /// The error that it answered, or the answer is not understood.
 pub async fn json<T: DeserializeOwned>(response: Response) -> Result<T, ApiError> {
-    let unreadable = |error: &dyn std::fmt::Display| {
-        ApiError::new(ErrorCode::Internal, format!("another host's answer is not understood: {error}"))
-            .hint("are all hosts of the same version?")
-    };
+    parse(&answer(response).await?)
+}
+
+/// The body of a good answer, or the error that the other daemon has answered.
+async fn answer(response: Response) -> Result<Bytes, ApiError> {
     let success = response.status().is_success();
     let body =
         axum::body::to_bytes(response.into_body(), ANSWER_BYTES_MAX).await.map_err(|error| unreadable(&error))?;
-    if success {
-        serde_json::from_slice(&body).map_err(|error| unreadable(&error))
-    } else {
-        Err(serde_json::from_slice(&body).map_err(|error| unreadable(&error))?)
-    }
+    if success { Ok(body) } else { Err(parse(&body)?) }
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(body).map_err(|error| unreadable(&error))
+}
+
+fn unreadable(error: &dyn std::fmt::Display) -> ApiError {
+    ApiError::new(ErrorCode::Internal, format!("another host's answer is not understood: {error}"))
+        .hint("are all hosts of the same version?")
 }

@@ -21,6 +21,3 @@ impl From<ApiError> for Instead {
         Self((status, Json(error)).into_response())
     }
 }
-
-/// What a handler answers.
-pub type Answer<T> = Result<Json<T>, Instead>;

@@ -20,31 +20,55 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Longest time from a request's head to the end of its JSON body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A request whose body is a stream: all but the body.
-pub fn head<R: Route<Body = Nothing>>(key: String, request: &Request) -> Result<R, ApiError> {
-    Ok(R::of(key, query::<R>(request)?, Nothing {}))
+/// Whether the requests of this route have a body of JSON.
+pub fn takes_json<R: Route>() -> bool {
+    TypeId::of::<R::Body>() != TypeId::of::<Nothing>()
 }
 
-/// A whole request.
-pub async fn whole<R: Route>(key: String, request: Request) -> Result<R, ApiError> {
-    let query = query::<R>(&request)?;
-    let takes_nothing = TypeId::of::<R::Body>() == TypeId::of::<Nothing>();
-    let body = if takes_nothing { json!({}) } else { receive(request).await? };
-    // Clients of a newer version leave new fields empty, unless they need them. Hosts of a newer version always send theirs.
-    let is_said = |field: &[String]| {
-        if !is_of_api(&R::ROW) {
-            return false;
+/// A request that has arrived, before it is read as its route's type.
+pub struct Asked {
+    key: String,
+    query: String,
+    body: Value,
+}
+
+impl Asked {
+    /// All but the body, which is a stream or is ignored.
+    pub fn head(key: String, request: &Request) -> Self {
+        Self { key, query: request.uri().query().unwrap_or_default().to_owned(), body: json!({}) }
+    }
+
+    /// A whole request.
+    pub async fn receive(key: String, request: Request, takes_json: bool) -> Result<Self, ApiError> {
+        let head = Self::head(key, &request);
+        if !takes_json {
+            return Ok(head);
         }
-        let value = field.iter().try_fold(&body, |value, part| match part.parse::<usize>() {
-            Ok(place) => value.get(place),
-            Err(_) => value.get(part),
-        });
-        value.is_none_or(|value| !value.is_null())
-    };
-    let read = read(&body, is_said).map_err(|wrong| {
-        wrong.in_words(|field| allowed::in_body(&R::ROW, &field.iter().map(String::as_str).collect::<Vec<_>>()))
-    })?;
-    Ok(R::of(key, query, read))
+        let not_json =
+            |error| ApiError::new(ErrorCode::Invalid, format!("the body of the request is not JSON: {error}"));
+        Ok(Self { body: serde_json::from_slice(&body(request).await?).map_err(not_json)?, ..head })
+    }
+
+    pub fn read<R: Route>(self) -> Result<R, ApiError> {
+        Ok(R::of(self.key, read_query(&R::ROW, &self.query)?, read_body(&R::ROW, &self.body)?))
+    }
+}
+
+fn read_body<T: DeserializeOwned>(row: &Row, body: &Value) -> Result<T, ApiError> {
+    read(body, &|field| is_said(row, body, field)).map_err(|wrong| wrong.in_words(row, allowed_in_body))
+}
+
+/// Clients of a newer version leave new fields empty, unless they need them. Hosts of a newer version always send theirs.
+fn is_said(row: &Row, body: &Value, field: &[String]) -> bool {
+    let value = field.iter().try_fold(body, |value, part| match part.parse::<usize>() {
+        Ok(place) => value.get(place),
+        Err(_) => value.get(part),
+    });
+    is_of_api(row) && value.is_none_or(|value| !value.is_null())
+}
+
+fn allowed_in_body(row: &Row, field: &[String]) -> Option<String> {
+    allowed::in_body(row, &field.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// The body of a request that is no upload.
@@ -62,15 +86,9 @@ pub async fn body(request: Request) -> Result<Bytes, ApiError> {
     })
 }
 
-async fn receive(request: Request) -> Result<Value, ApiError> {
-    serde_json::from_slice(&body(request).await?)
-        .map_err(|error| ApiError::new(ErrorCode::Invalid, format!("the body of the request is not JSON: {error}")))
-}
-
-fn query<R: Route>(request: &Request) -> Result<R::Query, ApiError> {
-    let text = request.uri().query().unwrap_or_default();
+fn read_query<T: DeserializeOwned>(row: &Row, text: &str) -> Result<T, ApiError> {
     let source = serde_urlencoded::Deserializer::new(form_urlencoded::parse(text.as_bytes()));
-    read(source, |_| is_of_api(&R::ROW)).map_err(|wrong| wrong.in_words(|field| allowed_in_query(&R::ROW, field)))
+    read(source, &|_| is_of_api(row)).map_err(|wrong| wrong.in_words(row, allowed_in_query))
 }
 
 fn allowed_in_query(row: &Row, field: &[String]) -> Option<String> {
@@ -100,35 +118,39 @@ enum Why {
 /// Reads a value. An unknown field is refused if it `counts`: otherwise it would be ignored, and nobody would notice.
 fn read<'de, T: DeserializeOwned, D: Deserializer<'de>>(
     source: D,
-    counts: impl Fn(&[String]) -> bool,
+    counts: &dyn Fn(&[String]) -> bool,
 ) -> Result<T, Wrong> {
     let mut unknown = None;
     let mut track = serde_path_to_error::Track::new();
     let tracked = serde_path_to_error::Deserializer::new(source, &mut track);
-    let read = serde_ignored::deserialize(tracked, |path| {
-        let path = path.to_string();
-        let field: Vec<String> = path.split('.').filter(|part| !matches!(*part, "" | "?")).map(str::to_owned).collect();
-        if unknown.is_none() && counts(&field) {
-            unknown = Some(field);
-        }
-    });
-    match (read, unknown) {
-        (Ok(value), None) => Ok(value),
-        (Ok(_), Some(field)) => Err(Wrong { field, why: Why::Unknown }),
-        (Err(error), _) => {
-            let mut field = segments(&track.path());
-            let text = error.to_string();
-            let missing = text.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
-            let why = match missing {
-                Some(name) => {
-                    field.push(name.to_owned());
-                    Why::Missing
-                }
-                None => Why::Bad(text),
-            };
-            Err(Wrong { field, why })
-        }
+    // With a closure's own type, the readers of all fields would be compiled again for each `T`.
+    let note: &mut dyn FnMut(serde_ignored::Path<'_>) = &mut |path| note_unknown(&mut unknown, &path, counts);
+    match serde_ignored::deserialize(tracked, note) {
+        Ok(value) => unknown.map_or(Ok(value), Err),
+        Err(error) => Err(unreadable(&track.path(), error.to_string())),
     }
+}
+
+/// Keeps the first unknown field that `counts`.
+fn note_unknown(first: &mut Option<Wrong>, path: &serde_ignored::Path<'_>, counts: &dyn Fn(&[String]) -> bool) {
+    let path = path.to_string();
+    let field: Vec<String> = path.split('.').filter(|part| !matches!(*part, "" | "?")).map(str::to_owned).collect();
+    if first.is_none() && counts(&field) {
+        *first = Some(Wrong { field, why: Why::Unknown });
+    }
+}
+
+/// `text` is what the library says about the value at `path`.
+fn unreadable(path: &serde_path_to_error::Path, text: String) -> Wrong {
+    let mut field = segments(path);
+    let why = match text.strip_prefix("missing field `").and_then(|rest| rest.split('`').next()) {
+        Some(name) => {
+            field.push(name.to_owned());
+            Why::Missing
+        }
+        None => Why::Bad(text),
+    };
+    Wrong { field, why }
 }
 
 fn segments(path: &serde_path_to_error::Path) -> Vec<String> {
@@ -157,7 +179,7 @@ fn name(field: &[String]) -> String {
 
 impl Wrong {
     /// `allowed` describes what a field may be.
-    fn in_words(self, allowed: impl Fn(&[String]) -> Option<String>) -> ApiError {
+    fn in_words(self, row: &Row, allowed: fn(&Row, &[String]) -> Option<String>) -> ApiError {
         let Self { field, why } = self;
         let name = name(&field);
         let (message, described) = match &why {
@@ -167,7 +189,7 @@ impl Wrong {
             Why::Bad(text) => (format!("the field {name} is not understood: {text}"), Some(&*field)),
         };
         let mut error = ApiError::new(ErrorCode::Invalid, message);
-        if let Some(what) = described.and_then(allowed) {
+        if let Some(what) = described.and_then(|field| allowed(row, field)) {
             error = error.hint(format!("it must be {what}"));
         }
         if name.is_empty() { error } else { error.field(name) }
@@ -180,6 +202,10 @@ mod tests {
     use ev_api::routes::{ChangePower, CreateVm, ListEvents};
 
     use super::*;
+
+    async fn whole<R: Route>(key: String, request: Request) -> Result<R, ApiError> {
+        Asked::receive(key, request, takes_json::<R>()).await?.read()
+    }
     use crate::between_hosts::CompareDisksHere;
 
     async fn refusal<R: Route>(query: &str, body: &str) -> ApiError {
