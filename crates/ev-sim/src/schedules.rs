@@ -1,7 +1,7 @@
 //! Which schedules a test runs: all of its own, so many, or one that failed.
 //!
-//! `EVENKEEL_SEED=n` runs one, `EVENKEEL_TRACE=1` tells what happens in it, `EVENKEEL_SCHEDULES=n` runs so many, and
-//! `EVENKEEL_FIRST_SEED=n` begins with another seed than 0.
+//! `EVENKEEL_SEED=n` runs one, `EVENKEEL_TRACE=1` tells what happens in it, `EVENKEEL_SCHEDULES=n` runs n schedules, and
+//! `EVENKEEL_SCHEDULES_PERCENT=n` a share of the usual number. `EVENKEEL_FIRST_SEED=n` begins with another seed than 0.
 
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,10 +18,10 @@ fn number(variable: &str) -> Option<u64> {
 /// How many schedules to run, where a test is meant for `count` of them.
 ///
 /// # Panics
-/// When `EVENKEEL_SCHEDULES` is set and is no number.
+/// When `EVENKEEL_SCHEDULES` or `EVENKEEL_SCHEDULES_PERCENT` is set and is no number.
 #[must_use]
 pub fn schedules(count: u64) -> u64 {
-    number("EVENKEEL_SCHEDULES").unwrap_or(count)
+    number("EVENKEEL_SCHEDULES").unwrap_or_else(|| count * number("EVENKEEL_SCHEDULES_PERCENT").unwrap_or(100) / 100)
 }
 
 /// The seed that was asked for alone, or `count` in a row.

@@ -8,16 +8,16 @@
 //! | a new master does not wait for its predecessor's leases | two open gates |
 //! | the lease counts from the answer's arrival instead of the asking | two open gates |
 //! | a lease is granted while a takeover may yet be committed | two open gates |
-//! | a proposal that was not answered is taken for lost (seed 5444) | two open gates |
+//! | a proposal that was not answered is taken for lost | two open gates |
 //! | the durable marker is ignored | a second start under one record |
-//! | a new process lets out before what an earlier one asked for is ruled out (seeds 250, 4177, 9827) | a start without what was acknowledged |
-//! | old confirmations are acted on (seed 175) | frames long after the guest was seen elsewhere |
-//! | a guest that goes on lets out without a lease (seed 4266) | acts without a lease against the record |
-//! | a guest at level 3 whose memory nobody holds needs no lease (seed 1631) | acts without a lease against the record |
-//! | its takeover waits for no lease (seed 4266) | two open gates |
-//! | a wish that the memory be on record outlives the record (seed 375) | goes on without what was seen |
-//! | from level 3 to 2 the standby's replicas stay good (seed 1603) | a start without what was acknowledged |
-//! | a lost standby's disks or memory stay (seed 4) | nobody acts at the end: output waits for ever |
+//! | a new process lets out before what an earlier one asked for is ruled out | a start without what was acknowledged |
+//! | old confirmations are acted on | frames long after the guest was seen elsewhere |
+//! | a guest that goes on lets out without a lease | acts without a lease against the record |
+//! | a guest at level 3 whose memory nobody holds needs no lease | acts without a lease against the record |
+//! | its takeover waits for no lease | two open gates |
+//! | a wish that the memory be on record outlives the record | goes on without what was seen |
+//! | from level 3 to 2 the standby's replicas stay good | a start without what was acknowledged |
+//! | a lost standby's disks or memory stay | nobody acts at the end: output waits for ever |
 
 use ev_sim::availability::{
     Deletions, Forecasts, Moves, Summary, deletions, forecast, leaving, moves, power_failure, run,
@@ -27,46 +27,57 @@ use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 #[test]
 fn never_two_owners_and_always_back() {
     let mut sum = Summary::default();
-    for_each_seed(schedules(10_000), |seed| sum.add(run(seed)));
+    let schedules = schedules(10_000);
+    for_each_seed(schedules, |seed| sum.add(run(seed)));
     if all_are_run() {
-        assert!(sum.takeovers > 2_000, "the faults do not bite: {sum:?}");
-        assert!(sum.went_on > 1_000 && sum.went_on_from_frozen > 200, "too little happens at level 3: {sum:?}");
+        assert!(sum.takeovers > schedules / 5, "the faults do not bite: {sum:?}");
+        assert!(
+            sum.went_on > schedules / 10 && sum.went_on_from_frozen > schedules / 50,
+            "too little happens at level 3: {sum:?}"
+        );
     }
 }
 
 #[test]
 fn what_is_forecast_comes_true() {
     let mut sum = Forecasts::default();
-    for_each_seed(schedules(1_000), |seed| sum.add(forecast(seed)));
+    let schedules = schedules(1_000);
+    for_each_seed(schedules, |seed| sum.add(forecast(seed)));
     if all_are_run() {
-        assert!(sum.continues > 100 && sum.restarts > 40 && sum.stops > 100, "too little is tried: {sum:?}");
-        assert!(sum.networks > 200, "too few networks fail: {sum:?}");
+        assert!(
+            sum.continues > schedules / 10 && sum.restarts > schedules / 25 && sum.stops > schedules / 10,
+            "too little is tried: {sum:?}"
+        );
+        assert!(sum.networks > schedules / 5, "too few networks fail: {sum:?}");
     }
 }
 
 #[test]
 fn a_vm_that_moves_has_one_owner_and_arrives_or_stays() {
     let mut sum = Moves::default();
-    for_each_seed(schedules(3_000), |seed| sum.add(moves(seed)));
+    let schedules = schedules(3_000);
+    for_each_seed(schedules, |seed| sum.add(moves(seed)));
     if all_are_run() {
-        assert!(sum.arrived > 1_000 && sum.others > 500, "too little is tried: {sum:?}");
+        assert!(sum.arrived > schedules / 3 && sum.others > schedules / 6, "too little is tried: {sum:?}");
     }
 }
 
 #[test]
 fn a_replica_is_deleted_only_when_another_host_has_shown_its_own() {
     let mut sum = Deletions::default();
-    for_each_seed(schedules(2_000), |seed| sum.add(deletions(seed)));
+    let schedules = schedules(2_000);
+    for_each_seed(schedules, |seed| sum.add(deletions(seed)));
     if all_are_run() {
-        assert!(sum.deleted > 500 && sum.left_without_drive > 50, "too little is tried: {sum:?}");
+        assert!(sum.deleted > schedules / 4 && sum.left_without_drive > schedules / 40, "too little is tried: {sum:?}");
     }
 }
 
 #[test]
 fn a_host_gives_up_its_part_only_when_the_other_one_runs_the_guest() {
     let mut carried = 0;
-    for_each_seed(schedules(2_000), |seed| carried += leaving(seed).carried);
-    assert!(carried > 500 || !all_are_run(), "too few hosts leave: {carried}");
+    let schedules = schedules(2_000);
+    for_each_seed(schedules, |seed| carried += leaving(seed).carried);
+    assert!(carried > schedules / 4 || !all_are_run(), "too few hosts leave: {carried}");
 }
 
 #[test]
