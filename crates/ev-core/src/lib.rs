@@ -25,4 +25,4 @@ pub mod snapshots;
 pub mod votes;
 
 pub use ev_engines::{checkpoint, detour, flushes, mirror, pulse};
-pub use ev_types::{authority, features, ids, replica_place, report, time, tolerant, troubles, vm};
+pub use ev_types::{authority, features, ids, replica_place, report, size, time, tolerant, troubles, vm};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use crate::size::DiskSize;
 use crate::vm::{Level, Vm};
 
 const MIB: u64 = 1 << 20;
-const GIB: u64 = 1 << 30;
 const BITS_PER_BYTE: u64 = 8;
 
 /// How much data a move sends, and how long that takes.
@@ -34,7 +34,7 @@ impl MoveCost {
     pub fn words(&self) -> String {
         let disks = match self.disk_bytes {
             0 => String::new(),
-            bytes => format!(" with {} of disks", size(bytes)),
+            bytes => format!(" with {} of disks", DiskSize(bytes)),
         };
         self.time.map_or_else(|| disks.clone(), |time| format!("{disks}, about {}", span(time)))
     }
@@ -44,10 +44,6 @@ impl MoveCost {
 /// its disks.
 pub(crate) fn disk_bytes(vm: &Vm) -> u64 {
     if vm.level == Level::Unprotected { vm.config.all_disks().map(|(_, disk)| disk.size_bytes).sum() } else { 0 }
-}
-
-fn size(bytes: u64) -> String {
-    if bytes < GIB { format!("{} MiB", bytes.div_ceil(MIB)) } else { format!("{} GiB", bytes.div_ceil(GIB)) }
 }
 
 /// A time in words: `20 s`.

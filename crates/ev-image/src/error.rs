@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ev_types::size::DiskSize;
 use ev_types::vm::SECTOR_BYTES;
 
 use crate::archive::ArchiveError;
@@ -80,19 +81,19 @@ pub enum ImageError {
     #[error("the disk that the image is copied to is full; make room, or choose another storage")]
     NoSpace,
     #[error(
-        "the image needs {} MiB. The disk that it is copied to has {} MiB free, and {} MiB of that must stay free; make room there",
-        needed_bytes >> 20, room.free_bytes >> 20, room.reserved_bytes() >> 20
+        "the image needs {}. The disk that it is copied to has {} free, and {} of that must stay free; make room there",
+        DiskSize(*needed_bytes), DiskSize(room.free_bytes), DiskSize(room.reserved_bytes())
     )]
     NoRoom { needed_bytes: u64, room: Room },
     #[error(
-        "its disk has {} GiB, and the whole storage has only {} GiB; make the disk smaller (qemu-img resize \
+        "its disk has {}, and the whole storage has only {}; make the disk smaller (qemu-img resize \
          --shrink), or choose a host with a larger storage",
-        disk_bytes >> 30, room.total_bytes >> 30
+        DiskSize(*disk_bytes), DiskSize(room.total_bytes)
     )]
     LargerThanStorage { disk_bytes: u64, room: Room },
     #[error(
-        "the image was not copied completely, because the target disk has only {} MiB free; make room there",
-        free_bytes >> 20
+        "the image was not copied completely, because the target disk has only {} free; make room there",
+        DiskSize(*free_bytes)
     )]
     RoomRanOut { free_bytes: u64 },
     #[error("qemu-img failed on {}: {said}", path.display())]

@@ -14,6 +14,7 @@ pub mod names;
 pub mod processor;
 pub mod replica_place;
 pub mod report;
+pub mod size;
 pub mod time;
 pub mod tolerant;
 pub mod troubles;

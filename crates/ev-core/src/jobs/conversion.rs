@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use super::{Look, Progress};
+use crate::size::DiskSize;
 use crate::time::Instant;
 
 /// The job has failed if the host does not answer for this time. If only its daemon restarts, the host answers sooner.
@@ -77,10 +78,10 @@ impl Conversion {
                 Look::UnderWay(Progress { done_bytes, total_bytes, left_s, text: format!("{} converts it", self.host) })
             }
             Answer::Converted { size_bytes } => {
-                let size_mib = size_bytes.div_ceil(1 << 20);
+                let size = DiskSize(size_bytes);
                 Look::Done(match self.what {
-                    Converts::Image => format!("{host} has converted it to a disk of {size_mib} MiB"),
-                    Converts::Snapshot => format!("{host} has exported it to a file of {size_mib} MiB"),
+                    Converts::Image => format!("{host} has converted it to a disk of {size}"),
+                    Converts::Snapshot => format!("{host} has exported it to a file of {size}"),
                 })
             }
             Answer::Failed(why) => Look::Failed(why),

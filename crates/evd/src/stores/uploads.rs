@@ -3,6 +3,7 @@
 use std::fs::File;
 
 use ev_api::{ApiError, ErrorCode};
+use ev_core::size::DiskSize;
 use ev_image::room::Room;
 
 /// After this many bytes of an upload, the room on the disk is looked at again.
@@ -86,13 +87,12 @@ impl UploadRoom {
         if room.has(self.coming_bytes) {
             return Ok(());
         }
-        let [free, reserved, coming] =
-            [room.free_bytes, room.reserved_bytes(), self.coming_bytes].map(|bytes| bytes >> 20);
+        let [free, reserved, coming] = [room.free_bytes, room.reserved_bytes(), self.coming_bytes].map(DiskSize);
         Err(ApiError::new(
             ErrorCode::NoSpace,
             format!(
-                "host {} has no room for this file: {coming} MiB are still to come, {free} MiB are free, and \
-                 {reserved} MiB must stay free for its VMs",
+                "host {} has no room for this file: {coming} are still to come, {free} are free, and \
+                 {reserved} must stay free for its VMs",
                 self.host
             ),
         )

@@ -4,6 +4,7 @@ use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
 use crate::ids::VmId;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
+use crate::size::DiskSize;
 use crate::troubles::{About, DiskFault, PathFault};
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \
@@ -218,7 +219,7 @@ fn return_action(purpose: Purpose, host: &str) -> String {
 
 fn storage_action(snapshots: &[LargeSnapshot]) -> String {
     let delete = |LargeSnapshot { vm, name, mib }: &LargeSnapshot| {
-        format!(". To free {mib} MiB: ev snapshot-delete {vm} {name}")
+        format!(". To free {}: ev snapshot-delete {vm} {name}", DiskSize::of_mib(*mib))
     };
     let deletions: String = snapshots.iter().map(delete).collect();
     format!("free space on this host, or make its file system larger{deletions}")

@@ -11,6 +11,7 @@ use super::event_kind::{called, named};
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
+use crate::size::DiskSize;
 use crate::troubles::{About, DiskFault, PathFault};
 
 /// What is wrong with the object of an alert. Names in the fields are those of the moment at which it began.
@@ -143,7 +144,7 @@ pub enum AlertKind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         snapshots: Vec<LargeSnapshot>,
     },
-    #[display("disks of the VM {vm} ({mib} MiB) were found on {host_name} and put aside in {folder}: {why}")]
+    #[display("disks of the VM {vm} ({}) were found on {host_name} and put aside in {folder}: {why}", DiskSize::of_mib(*mib))]
     DisksPutAside { host: HostId, host_name: String, vm: String, mib: u64, folder: String, why: String },
     /// `through` is the host that carries the frames of this one.
     #[display("{}", uplink_text(name, through.as_deref(), why))]
@@ -189,7 +190,7 @@ pub enum AlertKind {
 
 /// What a host had done with a VM that another host has continued as well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
-#[display("{host} had changed about {mib} MiB of its disks in {minutes} minutes")]
+#[display("{host} had changed about {} of its disks in {minutes} minutes", DiskSize::of_mib(*mib))]
 pub struct Side {
     pub host: String,
     /// Since it continued without the other host.
@@ -393,13 +394,12 @@ fn part_of_key(storage: Option<&str>) -> String {
 }
 
 fn room_text(storage: Option<&str>, host: &str, mib: u64, waits: bool) -> String {
-    let storage = named(storage);
+    let (storage, size) = (named(storage), DiskSize::of_mib(mib));
     if waits {
-        format!("the VM waits, because the storage{storage} for its disks on {host} is full: it needs {mib} MiB more")
+        format!("the VM waits, because the storage{storage} for its disks on {host} is full: it needs {size} more")
     } else {
         format!(
-            "the VM's disks on {host} are not up to date, because the storage{storage} there is full: they need {mib} \
-             MiB more"
+            "the VM's disks on {host} are not up to date, because the storage{storage} there is full: they need {size} more"
         )
     }
 }

@@ -29,6 +29,7 @@ use crate::pool::authority;
 use crate::pool::command::Outcome;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
+use crate::size::DiskSize;
 use crate::vm::{Bus, DISKS_MAX, Device, Devices, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk, Size, Vm};
 
 /// Most removed disks in the record of a VM. If there are more, the oldest purged disk is dropped from the record. Disks
@@ -93,7 +94,7 @@ impl HardwareChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum HardwareNews {
-    #[display("disk {disk} added, with {} MiB", size_bytes.div_ceil(1 << 20))]
+    #[display("disk {disk} added, with {}", DiskSize(*size_bytes))]
     DiskAdded { disk: usize, size_bytes: u64 },
     #[display("disk {disk} added again")]
     DiskRestored { disk: usize },

@@ -11,6 +11,7 @@ use ev_core::access::{Action, Object, may};
 use ev_core::ids::HostId;
 use ev_core::pool::{Command, DEFAULT_STORAGE, Member as PoolMember, PoolState, StorageChange};
 use ev_core::replica_place::{GivenReplica, ReplicaPlace};
+use ev_core::size::DiskSize;
 use ev_core::vm::{DiskConfig, SECTOR_BYTES, Vm};
 use ev_storage::look::Found;
 use ev_storage::{alone, device, folder, look};
@@ -231,7 +232,7 @@ fn described(at: &HostPath, found: &Found) -> String {
         Some(seconds) => format!("last changed {}", timestamp(seconds.saturating_mul(1000))),
         None => "a device, which does not say when it was changed".to_owned(),
     };
-    format!("{} ({} MiB, {kind}, {changed})", in_full(at), found.size_bytes >> 20)
+    format!("{} ({}, {kind}, {changed})", in_full(at), DiskSize(found.size_bytes))
 }
 
 /// Looks at a file or device of this host.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::availability::master::Storage;
 use ev_core::pool::{Member as PoolMember, PoolState};
+use ev_core::size::DiskSize;
 use ev_core::snapshots::Plan;
 use ev_core::vm::Vm;
 
@@ -67,9 +68,9 @@ pub async fn check_host(
     let Ok(Ok(room)) = asked else { return Ok(None) };
     let Some(full) = room.file_systems.iter().find(|on| !has_room(on)) else { return Ok(room.last_write_unix_ms) };
     let numbers = [full.needed_bytes, full.free_bytes, reserve_bytes(full)];
-    let [needed, free, reserve] = numbers.map(|bytes| bytes.div_ceil(MIB));
+    let [needed, free, reserve] = numbers.map(DiskSize);
     let message = format!(
-        "{} has no room for a copy of the disks of {} in {}: it needs {needed} MiB, {free} MiB are free, and {reserve} MiB must stay \
+        "{} has no room for a copy of the disks of {} in {}: it needs {needed}, {free} are free, and {reserve} must stay \
          free for running VMs",
         host.name, vm.name, full.folder
     );
@@ -102,7 +103,7 @@ fn what_helps(call: &Call, state: &PoolState, host: &PoolMember) -> String {
         .iter()
         .filter_map(|(id, bytes)| Some((*bytes, format!("ev vm-purge {}", state.deleted.get(id)?.vm.name))));
     match snapshots.chain(deleted).max().filter(|(bytes, _)| *bytes >= MIB) {
-        Some((bytes, command)) => format!("this frees {} MiB there: {command}", bytes / MIB),
+        Some((bytes, command)) => format!("this frees {} there: {command}", DiskSize(bytes)),
         None => format!("free space on {}, or make its file system larger", host.name),
     }
 }
