@@ -1,30 +1,22 @@
 //! Sends one request by HTTP or HTTPS. The time and the part of the answer that is read are limited, and no redirect is followed.
 
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ev_core::notify::Retry;
-use http_body_util::{BodyExt, Full};
-use hyper::body::{Bytes, Incoming};
 use hyper::header::HeaderValue;
-use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
+use hyper::{HeaderMap, Method, StatusCode, Uri, header};
+use reqwest::{Client, Proxy, RequestBuilder, Response, redirect};
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
-use tokio_rustls::TlsConnector;
 
 use crate::causes::{advice_on_trust, in_one_line, with_causes};
 
 /// Longest URL, in bytes.
 const URL_BYTES_MAX: usize = 2_000;
-/// How long one address may take to accept a connection before the next one is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a connection may take to be made. The addresses of a server share this time, so one that is silent does not use it up.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the text of an answer may take after its status has arrived. The rest is not read.
 const TEXT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer that are read. The rest is not.
@@ -123,10 +115,8 @@ impl Place {
     /// # Errors
     /// Why no answer came.
     pub async fn post(&self, authority: Option<&str>, headers: HeaderMap, json: Vec<u8>) -> Result<Answer, String> {
-        let mut request = self.request(Method::POST, json)?;
-        request.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        request.headers_mut().extend(headers);
-        self.send(authority, request).await
+        let request = self.request(Method::POST, authority).await?.header(header::CONTENT_TYPE, "application/json");
+        self.send(request.headers(headers).body(json)).await
     }
 
     /// Sends a request without content.
@@ -134,85 +124,30 @@ impl Place {
     /// # Errors
     /// As [`Self::post`].
     pub async fn get(&self, authority: Option<&str>) -> Result<Answer, String> {
-        self.send(authority, self.request(Method::GET, Vec::new())?).await
+        self.send(self.request(Method::GET, authority).await?).await
     }
 
-    fn request(&self, method: Method, body: Vec<u8>) -> Result<Request<Full<Bytes>>, String> {
-        let path = self.uri.path_and_query().map_or("/", |path| path.as_str());
-        let host = self.uri.authority().map_or("", |authority| authority.as_str());
-        // Without TLS there is no tunnel, and the proxy needs the whole URL.
-        let is_whole = self.proxy.is_some() && !self.is_tls;
-        Request::builder()
-            .method(method)
-            .uri(if is_whole { format!("http://{host}{path}") } else { path.to_owned() })
-            .header(header::HOST, host)
-            .header(header::USER_AGENT, concat!("Evenkeel/", env!("CARGO_PKG_VERSION")))
-            .header(header::CONNECTION, "close")
-            .body(Full::new(Bytes::from(body)))
-            .map_err(|error| format!("the request can't be written: {error}"))
-    }
-
-    async fn send(&self, authority: Option<&str>, request: Request<Full<Bytes>>) -> Result<Answer, String> {
-        let tls = if self.is_tls { Some(connector(authority.map(str::to_owned)).await?) } else { None };
-        let stream = match &self.proxy {
-            Some(proxy) => proxy.connect().await.map_err(|error| format!("the proxy {}", proxy.refusal(&error)))?,
-            None => self.connect().await.map_err(|error| self.refusal(&error))?,
-        };
-        let Some(tls) = tls else { return self.ask(stream, request).await };
-        let stream = match &self.proxy {
-            Some(proxy) => {
-                self.tunnel(stream).await.map_err(|error| format!("the proxy {}", proxy.refusal(&*error)))?
-            }
-            None => stream,
-        };
-        let name = ServerName::try_from(self.host.clone()).map_err(|error| self.refusal(&error))?;
-        let stream = tls.connect(name, stream).await;
-        let stream = stream.map_err(|error| self.refusal(&error) + advice_on_trust(&error.to_string()))?;
-        self.ask(stream, request).await
-    }
-
-    /// Asks the proxy at the other end of the stream for a connection to this place.
-    async fn tunnel(&self, stream: TcpStream) -> Result<TcpStream, Box<dyn std::error::Error + Send + Sync>> {
-        let server = format!("{}:{}", self.uri.host().unwrap_or_default(), self.port);
-        let request = Request::connect(&server).header(header::HOST, &server).body(Full::<Bytes>::default())?;
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        let mut running = JoinSet::new();
-        running.spawn(connection.with_upgrades());
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            let status = response.status();
-            return Err(
-                format!("it answered {status}. It must let this machine reach {server} without a password").into()
-            );
+    async fn request(&self, method: Method, authority: Option<&str>) -> Result<RequestBuilder, String> {
+        let unusable = |error: &dyn std::error::Error| format!("the request can't be written: {}", with_causes(error));
+        let (is_tls, authority) = (self.is_tls, authority.map(str::to_owned));
+        // The certificates of the system are files, and a disk can hang.
+        let tls = tokio::task::spawn_blocking(move || tls(is_tls, authority.as_deref())).await;
+        // Only the receiver's own proxy is used, not one that the environment names.
+        let mut client = Client::builder()
+            .no_proxy()
+            .redirect(redirect::Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT)
+            .user_agent(concat!("Evenkeel/", env!("CARGO_PKG_VERSION")))
+            .tls_backend_preconfigured(tls.map_err(|error| unusable(&error))??);
+        if let Some(proxy) = &self.proxy {
+            client = client.proxy(Proxy::all(proxy.uri.to_string()).map_err(|error| unusable(&error))?);
         }
-        // A server says nothing before the client's first message of TLS, so nothing was read ahead.
-        let parts = hyper::upgrade::on(response).await?.downcast::<TokioIo<TcpStream>>();
-        Ok(parts.map_err(|_| "the connection was lost")?.io.into_inner())
+        let request = client.build().map_err(|error| unusable(&error))?.request(method, self.uri.to_string());
+        Ok(request.header(header::CONNECTION, HeaderValue::from_static("close")))
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
-        let addresses: Vec<SocketAddr> = tokio::net::lookup_host((self.host.as_str(), self.port)).await?.collect();
-        let mut last = io::Error::from(io::ErrorKind::NotFound);
-        for address in addresses {
-            match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
-                Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => last = error,
-                Err(_) => last = io::ErrorKind::TimedOut.into(),
-            }
-        }
-        Err(last)
-    }
-
-    async fn ask<S>(&self, stream: S, request: Request<Full<Bytes>>) -> Result<Answer, String>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| self.refusal(&error))?;
-        // It ends with this function, even if the server does not close the connection.
-        let mut running = JoinSet::new();
-        running.spawn(connection);
-        let mut response = sender.send_request(request).await.map_err(|error| self.refusal(&error))?;
+    async fn send(&self, request: RequestBuilder) -> Result<Answer, String> {
+        let mut response = request.send().await.map_err(|error| self.failure(&error.without_url()))?;
         let mut text = beginning(&mut response).await;
         // Many servers repeat it in an error, and for some services it is a secret.
         if let Some(path) = self.uri.path_and_query().map(|path| path.as_str()).filter(|path| path.len() > 1) {
@@ -223,8 +158,22 @@ impl Place {
         Ok(Answer { status: response.status(), redirect: redirect.map(server_of), text, retry_after })
     }
 
-    fn refusal(&self, error: &dyn std::error::Error) -> String {
-        format!("{}:{}: {}", self.host, self.port, with_causes(error))
+    /// Says why no answer came, and what to do.
+    fn failure(&self, error: &reqwest::Error) -> String {
+        // The outer errors only say that a request has failed.
+        let mut cause: &dyn std::error::Error = error;
+        while let Some(inner) = cause.source() {
+            cause = inner;
+        }
+        let (server, advice) = (format!("{}:{}", self.host, self.port), advice_on_trust(&cause.to_string()));
+        match self.proxy.as_ref().filter(|_| error.is_connect() && advice.is_empty()) {
+            Some(proxy) => format!(
+                "no connection to {server} through the proxy {}:{}: {cause}. The proxy must let this machine reach that server \
+                 without a password",
+                proxy.host, proxy.port
+            ),
+            None => format!("{server}: {cause}{advice}"),
+        }
     }
 }
 
@@ -243,13 +192,13 @@ fn server_of(location: &header::HeaderValue) -> String {
     server.unwrap_or_else(|| "another path".to_owned())
 }
 
-async fn beginning(response: &mut Response<Incoming>) -> String {
+async fn beginning(response: &mut Response) -> String {
     let mut bytes = Vec::new();
     let read = async {
         while bytes.len() < TEXT_BYTES_MAX
-            && let Some(Ok(frame)) = response.body_mut().frame().await
+            && let Ok(Some(part)) = response.chunk().await
         {
-            bytes.extend(frame.into_data().unwrap_or_default());
+            bytes.extend(part);
         }
     };
     // A server that has accepted the message and then says nothing more has accepted it.
@@ -258,16 +207,13 @@ async fn beginning(response: &mut Response<Incoming>) -> String {
     in_one_line(&String::from_utf8_lossy(&bytes))
 }
 
-async fn connector(authority: Option<String>) -> Result<TlsConnector, String> {
-    // The certificates of the system are files, and a disk can hang.
-    let config = tokio::task::spawn_blocking(move || tls(authority.as_deref())).await;
-    Ok(TlsConnector::from(Arc::new(config.map_err(|error| format!("TLS can't be used: {error}"))??)))
-}
-
-fn tls(authority: Option<&str>) -> Result<ClientConfig, String> {
+/// Without `is_used`, it trusts nobody, and no file is read.
+fn tls(is_used: bool, authority: Option<&str>) -> Result<ClientConfig, String> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    if let Some(authority) = authority {
+    if is_used {
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    }
+    if let Some(authority) = authority.filter(|_| is_used) {
         let unreadable = |error: &dyn std::error::Error| format!("the authority's certificate can't be read: {error}");
         let certificate = CertificateDer::from_pem_slice(authority.as_bytes()).map_err(|error| unreadable(&error))?;
         roots.add(certificate).map_err(|error| unreadable(&error))?;

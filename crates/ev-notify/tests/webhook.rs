@@ -220,7 +220,7 @@ async fn a_webhook_is_reached_through_a_proxy_whose_refusal_is_named() {
     through(&allowed, &proxy.url).await.unwrap();
     assert_eq!(allowed.message(0)["path"], "/hook");
     for (proxy, part) in [
-        (proxy.url.as_str(), "it answered 403 Forbidden"),
+        (proxy.url.as_str(), "The proxy must let this machine reach that server"),
         ("http://127.0.0.1:1", "the proxy 127.0.0.1:1"),
         ("http://anna:secret@127.0.0.1:1", "a user or a password"),
         ("http://127.0.0.1", "http://SERVER:PORT"),
