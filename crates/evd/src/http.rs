@@ -19,6 +19,7 @@ mod serve;
 mod socket;
 mod stalled;
 mod streams;
+mod unread;
 mod upload;
 pub mod web_pages;
 

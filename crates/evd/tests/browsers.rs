@@ -213,3 +213,15 @@ async fn a_token_for_one_network_works_only_there_also_through_another_host() {
     };
     eventually("a record of the refusal", trail).await;
 }
+
+/// curl 7.88 drops an answer if the server resets the stream while curl still sends the request's body.
+#[tokio::test]
+async fn curl_gets_each_refusal_that_the_host_sends_before_it_has_read_the_body() {
+    let host = Host::start(1);
+    host.create_pool().await;
+    let body = format!(r#"{{"name": "{}"}}"#, "x".repeat(30_000));
+    for attempt in 0..30 {
+        let said = curl(&["--insecure", "--data", &body, &url(&host, "/v1/vms")]).await;
+        assert!(said.starts_with("HTTP/2 401") && said.ends_with('}'), "attempt {attempt}: {said}");
+    }
+}
