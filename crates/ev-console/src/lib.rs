@@ -25,6 +25,12 @@ pub struct File {
     pub is_final: bool,
 }
 
+/// Whether the console was built before this program.
+#[must_use]
+pub fn is_included() -> bool {
+    Site::get("index.html.gz").is_some()
+}
+
 /// The file at a path, which begins with `/`.
 #[must_use]
 pub fn file(path: &str) -> Option<File> {

@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use ev_api::check::{CheckResult, Finding};
+use ev_core::size::DiskSize;
 use ev_core::troubles::{Firewall, ManagedUplink};
 use ev_image::room::Room;
 use ev_net::{LinksError, trial};
@@ -24,6 +25,11 @@ use crate::uplinks::manager;
 /// Tells Linux at its next start to have control groups of version 2 only.
 const UNIFY_CONTROL_GROUPS: &str = "echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX systemd.unified_cgroup_hierarchy=1\"' > \
                                     /etc/default/grub.d/evenkeel.cfg && update-grub";
+
+/// `cargo install` installs programs only. Both commands work in a checkout of the source.
+const INSTALL_LIBRARY: &str =
+    "cargo build --release --package ev-ramtrack && install -D -t /usr/lib/evenkeel target/release/libev_ramtrack.so";
+const INSTALL_CONSOLE: &str = "cargo xtask console && cargo install --locked --force --path crates/evd";
 
 /// Prints the findings as JSON.
 ///
@@ -58,7 +64,7 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     findings.extend([bridged_frames(firewall::find()), uplink_managers(config)]);
     findings.extend([io_uring(guest_support::io_uring_trouble()), control_groups()]);
     findings.push(swap(&read("/proc/swaps"), may_swap_daemon(config)));
-    findings.extend([clock(), ports(config), room(&config.state_dir)]);
+    findings.extend([clock(), ports(config), room(&config.state_dir), console(ev_console::is_included())]);
     findings
 }
 
@@ -85,6 +91,15 @@ fn linux(release: &str, signature: &str, system: &str) -> Finding {
          continue there (Level 3), and can't be moved while they run. Install Linux {major}.{minor}.{patch} or newer, then restart this machine"
     );
     finding("linux", CheckResult::Warning, text, is_debian_12.then_some("apt install linux-image-6.12-amd64"))
+}
+
+fn console(is_included: bool) -> Finding {
+    if is_included {
+        return finding("console", CheckResult::Ok, "browsers get the console", None);
+    }
+    let text = "this evd was built without the console for browsers. Install the package evenkeel, or run this command in a checkout \
+                of the source, with Node 20 or newer. Then restart evd";
+    finding("console", CheckResult::Warning, text, Some(INSTALL_CONSOLE))
 }
 
 fn io_uring(trouble: Option<String>) -> Finding {
@@ -139,7 +154,7 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
                 let text = format!(
                     "VMs can't continue on the other host (Level 3), and can't be moved while they run: {error}"
                 );
-                finding("level-3", CheckResult::Warning, text, None)
+                finding("level-3", CheckResult::Warning, text, library.is_none().then_some(INSTALL_LIBRARY))
             }
         });
     }
@@ -256,13 +271,13 @@ fn room(state: &Path) -> Finding {
     let existing = folder.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/"));
     match File::open(existing).and_then(|file| Room::around(&file)) {
         Ok(room) => {
-            let text = format!("{} GiB are free for VMs in {}", room.free_bytes >> 30, folder.display());
+            let text = format!("{} are free for VMs in {}", DiskSize(room.free_bytes), folder.display());
             if room.has(0) {
                 return finding("room", CheckResult::Ok, text, None);
             }
-            let reserved = room.reserved_bytes() >> 30;
+            let reserved = DiskSize(room.reserved_bytes());
             let text = format!(
-                "{text}, and Evenkeel leaves {reserved} GiB free. Remove files there, or mount a larger file system"
+                "{text}, and Evenkeel leaves {reserved} free. Remove files there, or mount a larger file system"
             );
             finding("room", CheckResult::Failed, text, None)
         }

@@ -32,7 +32,10 @@ const MEMORY_MIB: u32 = 32;
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum TrialError {
-    #[error("libev_ramtrack.so is neither beside the daemon nor in /usr/lib/evenkeel: install Evenkeel again")]
+    #[error(
+        "libev_ramtrack.so is neither beside the daemon nor in /usr/lib/evenkeel: install Evenkeel again from its package, or build \
+         the library in a checkout of the source (ev check shows the command)"
+    )]
     NoLibrary,
     #[error("no memory or folder for a trial guest: {0}; make some, it is tried again within minutes")]
     Room(#[source] io::Error),
