@@ -25,6 +25,6 @@ mod wire;
 
 pub use image::{Applier, ApplyError, Image, ImageError, ImageMemory};
 pub use lane::{LANE, LaneMessage, MemoryShape};
-pub use receive::{ReceiveError, Receiver, Staged, StagedNotice};
+pub use receive::{ReceiveError, Receiver, Staged, StagedNotice, receive_and_apply};
 pub use ship::{ShipCounters, ShipError, ShipNotice, Shipper};
 pub use stream::{Cut, MemoryStream};

@@ -121,14 +121,7 @@ impl Receiver {
         notices: mpsc::Sender<StagedNotice>,
     ) -> Result<Self, ReceiveError> {
         let open = Arc::new(Mutex::new(None));
-        let mut reader = Reader {
-            stream,
-            open: Arc::clone(&open),
-            notices,
-            epoch: Arriving::default(),
-            pages: 0,
-            total: Arc::default(),
-        };
+        let mut reader = Reader::new(stream, Arc::clone(&open), notices);
         std::thread::Builder::new()
             .name("receive".to_owned())
             .spawn(move || {
@@ -160,8 +153,18 @@ struct Arriving {
     bytes: u64,
 }
 
-struct Reader {
-    stream: MemoryStream,
+/// Receives a stream that has no TLS, on this thread, and applies its epochs. Returns how many were applied. For the fuzz target.
+#[doc(hidden)]
+pub fn receive_and_apply(stream: &[u8], session: Session, image: Image) -> usize {
+    let (image, (notices, mut staged)) = (Arc::new(Mutex::new(image)), mpsc::channel(stream.len() + 1));
+    let open = Arc::new(Mutex::new(Some(Open { session, image: Arc::clone(&image) })));
+    let _ = Reader::new(stream, open, notices).run();
+    let is_applied = |notice: &_| matches!(notice, StagedNotice::Staged { staged, .. } if staged.apply(&image).is_ok());
+    std::iter::from_fn(|| staged.try_recv().ok()).take_while(is_applied).count()
+}
+
+struct Reader<S> {
+    stream: S,
     open: Arc<Mutex<Option<Open>>>,
     notices: mpsc::Sender<StagedNotice>,
     epoch: Arriving,
@@ -170,7 +173,11 @@ struct Reader {
     total: Arc<AtomicU64>,
 }
 
-impl Reader {
+impl<S: io::Read> Reader<S> {
+    fn new(stream: S, open: Arc<Mutex<Option<Open>>>, notices: mpsc::Sender<StagedNotice>) -> Self {
+        Self { stream, open, notices, epoch: Arriving::default(), pages: 0, total: Arc::default() }
+    }
+
     fn run(&mut self) -> Result<(), ReceiveError> {
         loop {
             let frame = wire::read(&mut self.stream)?;

@@ -130,6 +130,16 @@ async fn check_qcow2_end(source: &Source) -> Result<(), ImageError> {
     if is_cut_off { Err(source.refuse(Refusal::Truncated)) } else { Ok(()) }
 }
 
+/// Makes all checks of an import that need no `qemu-img`, on this thread. For the fuzz target.
+#[doc(hidden)]
+pub fn check_headers(source: &Source, named: Option<Format>) -> Result<Format, ImageError> {
+    let image = source.open()?;
+    let unreadable = |error| source.unreadable(error);
+    let format = header::format_of_whole(&image, named).map_err(unreadable)?.map_err(|reason| source.refuse(reason))?;
+    let is_cut_off = format == Format::Qcow2 && qcow2::is_cut_off(&image).map_err(unreadable)?;
+    if is_cut_off { Err(source.refuse(Refusal::Truncated)) } else { Ok(format) }
+}
+
 /// The format of an image, if this host can import it.
 fn format(source: &Source, named: Option<Format>) -> Result<Format, ImageError> {
     let image = source.open()?;

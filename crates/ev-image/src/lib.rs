@@ -36,7 +36,7 @@ pub use archive::{ArchiveError, Ova, is_archive};
 pub use error::{ImageError, Refusal};
 pub use export::ExportedMachine;
 pub use header::HEAD_BYTES;
-pub use import::{ImageInfo, check_beginning, create_target};
+pub use import::{ImageInfo, check_beginning, check_headers, create_target};
 pub use pack::{PackError, Packed, PackedReader};
 pub use source::{Part, Source};
 
