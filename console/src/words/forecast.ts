@@ -1,6 +1,7 @@
 // What each failure would do to each VM, sorted so that the worst failure comes first.
 import type { Fate, Outlook, PoolObject, Vm } from "../api/types";
 import { capital } from "./amounts";
+import { byName } from "./order";
 
 export interface Outcome {
   vm: string;
@@ -129,5 +130,5 @@ export function merged(outcomes: readonly Outcome[]): Bar[] {
     if (bar) bar.vms += 1;
     else bars.set(rank, { fate, less, cutOff, vms: 1 });
   }
-  return [...bars].sort(([a], [b]) => a.localeCompare(b)).map(([, bar]) => bar);
+  return [...bars].sort(([a], [b]) => byName(a, b)).map(([, bar]) => bar);
 }

@@ -1,5 +1,6 @@
 // Which hosts hear each other, by network. A pool of 15 hosts has 210 pairs on each network, so each host has one sentence for all others.
 import type { Host } from "../api/types";
+import { byName } from "./order";
 
 export interface Receiver {
   name: string;
@@ -19,5 +20,5 @@ export function hearing(hosts: readonly Pick<Host, "name" | "paths">[]): [networ
     }
     for (const [network, receiver] of own) networks.set(network, [...(networks.get(network) ?? []), receiver]);
   }
-  return [...networks].sort(([a], [b]) => a.localeCompare(b));
+  return [...networks].sort(([a], [b]) => byName(a, b));
 }
