@@ -16,54 +16,74 @@ use crate::routes::ALL;
 const OWN: VmId = VmId(Uuid::from_u128(1));
 static NO_LABELS: BTreeSet<String> = BTreeSet::new();
 
-/// Whoever can ask, as the table's columns call them.
-fn callers() -> [(&'static str, Caller); 9] {
+/// Those who can ask, from the one who may do least to the one who may do most.
+fn callers() -> [(&'static str, Caller); 7] {
     let administrator =
         Caller::User { grants: vec![Grant::ADMINISTRATOR], sign_in: SignIn::Fresh, most: SignIn::Fresh };
     [
-        ("no token", Caller::Stranger),
-        ("viewer of one VM", token(Role::Viewer, Scope::Vm(OWN))),
-        ("operator of one VM", token(Role::Operator, Scope::Vm(OWN))),
+        ("anybody", Caller::Stranger),
         ("viewer", token(Role::Viewer, Scope::Pool)),
         ("operator", token(Role::Operator, Scope::Pool)),
         ("administrator", token(Role::Administrator, Scope::Pool)),
         ("administrator who has just signed in", administrator),
-        ("root on another host", Caller::Host),
+        ("root on any host", Caller::Host),
         ("root on this host", Caller::Root),
     ]
 }
+
+/// The heading of each table, and how the paths in it begin after `/v1/`. The last table has all other paths.
+const SUBJECTS: [(&str, &[&str]); 7] = [
+    ("VMs", &["vms", "deleted-vms"]),
+    ("Disks, snapshots and files", &["disks", "snapshots", "exports", "images", "library"]),
+    ("Hosts, quorum servers, storages and networks", &["hosts", "quorum-servers", "storages", "networks"]),
+    ("Events, jobs and alerts", &["events", "jobs", "alerts", "stream", "receivers", "receivers-test", "snmp-readers"]),
+    ("Signing in", &["sign-in", "session", "invitations", "second-factor"]),
+    ("Users, tokens and certificates", &["users", "tokens", "certificate", "audit"]),
+    ("The pool", &[]),
+];
 
 fn token(role: Role, on: Scope) -> Caller {
     Caller::Token(Grant { role, on })
 }
 
-/// The table, in Markdown.
+/// The tables, in Markdown: one for each subject.
 #[must_use]
 pub fn table() -> String {
-    let callers = callers();
-    let mut text = "| what | request |".to_owned();
-    callers.iter().for_each(|(name, _)| text += &format!(" {name} |"));
-    text += &format!("\n|---|---|{}", "---|".repeat(callers.len()));
-    for route in ALL {
-        let row = &route.row;
-        let _ = write!(text, "\n| {} | `{} {}` |", row.summary.trim(), row.verb.method(), row.path);
-        callers.iter().for_each(|(_, caller)| text += &format!(" {} |", allowed(row, caller)));
+    let subject_of = |row: &Row| {
+        let first = row.path.split('/').nth(2).unwrap_or_default();
+        SUBJECTS.iter().position(|(_, paths)| paths.contains(&first)).unwrap_or(SUBJECTS.len() - 1)
+    };
+    let mut text = String::new();
+    for (subject, (heading, _)) in SUBJECTS.iter().enumerate() {
+        let _ = write!(
+            text,
+            "## {heading}\n\n| what | request | lowest role | with a role for some VMs |\n|---|---|---|---|\n"
+        );
+        for row in ALL.iter().map(|route| &route.row).filter(|row| subject_of(row) == subject) {
+            let (lowest, for_some) = allowed(row);
+            let _ = writeln!(
+                text,
+                "| {} | `{} {}` | {lowest} | {for_some} |",
+                row.summary.trim(),
+                row.verb.method(),
+                row.path
+            );
+        }
+        text.push('\n');
     }
-    text
+    text.trim_end().to_owned()
 }
 
-fn allowed(row: &Row, caller: &Caller) -> &'static str {
+/// The lowest role that may make the request, and what somebody gets who has this role for some VMs only.
+fn allowed(row: &Row) -> (&'static str, &'static str) {
     let (object, own) = match row.about {
         About::Pool => (Object::Pool, "yes"),
-        About::Vm => (Object::Vm(OWN, &NO_LABELS), "this VM"),
-        About::Part => (Object::Part, "what is about this VM"),
+        About::Vm => (Object::Vm(OWN, &NO_LABELS), "these VMs"),
+        About::Part => (Object::Part, "the part about these VMs"),
     };
-    let is_for_one = matches!(caller, Caller::Token(Grant { on: Scope::Vm(_), .. }));
-    match may(caller, row.action, object) {
-        Ok(()) if is_for_one => own,
-        Ok(()) => "yes",
-        Err(_) => "",
-    }
+    let is_allowed = |caller: &Caller| may(caller, row.action, object).is_ok();
+    let lowest = callers().into_iter().find(|(_, caller)| is_allowed(caller)).map_or("nobody", |(name, _)| name);
+    (lowest, if is_allowed(&token(Role::Operator, Scope::Vm(OWN))) { own } else { "no" })
 }
 
 /// The whole document.
@@ -77,6 +97,8 @@ pub fn document() -> String {
          A program shows its token. A person signs in, and can do the same with the same role. Letting anybody in or locking anybody out needs an \
          administrator whose password was given in the last 15 minutes; no token can do it. A change of a VM's labels needs the same. root on a host of \
          the pool needs neither. *This host* is the one whose membership changes.\n\n\
+         Each role may also do what the lower ones may: anybody, viewer, operator, administrator, administrator who has just signed in, root \
+         on any host, root on this host.\n\n\
          {}\n",
         table()
     )
