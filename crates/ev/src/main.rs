@@ -4,6 +4,7 @@ mod args;
 mod command;
 mod connect;
 mod exit;
+mod help;
 mod output;
 mod plain;
 mod progress;
@@ -12,8 +13,6 @@ mod stream;
 mod terminal;
 mod wait;
 
-use clap::Parser;
-
 fn main() -> std::process::ExitCode {
-    exit::report(command::run(args::Arguments::parse()))
+    exit::report(command::run(help::parse()))
 }

@@ -20,10 +20,10 @@ pub struct SettingsArgs {
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     pub sync_at_once: Option<u32>,
     /// Longest pause of a Level 3 guest for a synchronisation or a checkpoint, in milliseconds
-    /// (approximate)
+    /// (approximate, 20 to 1000)
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(20..=1000))]
     pub blackout: Option<u64>,
-    /// Time after which a VM continues without a disk that does not answer. At Level 3, a third of this time
+    /// Time after which a VM continues without a disk that does not answer (500 to 60000). At Level 3, a third of this time
     #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u64).range(500..=60_000))]
     pub storage_timeout: Option<u64>,
     /// Time for which a host may run its protected VMs without an answer of the pool master (2000 to 30000). VMs at Levels 1 and 2
