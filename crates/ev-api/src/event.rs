@@ -1,5 +1,8 @@
 //! Events (what happened) and alerts (what is wrong now).
 
+#[cfg(test)]
+mod reference;
+
 use ev_core::pool;
 use jiff::Timestamp;
 use schemars::JsonSchema;

@@ -12,18 +12,24 @@ pub const DEFAULT_PATH: &str = "/etc/evenkeel/quorumd.toml";
 
 /// What can be set. `packaging/man/ev-quorumd.8` describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[cfg_attr(test, derive(serde::Serialize))]
+#[cfg_attr(test, derive(serde::Serialize, schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Config {
+    /// The address at which the hosts reach this machine.
     pub address: IpAddr,
+    /// TCP port for the hosts.
     #[serde(default = "default_port")]
     pub port: u16,
+    /// Durable state: identities, and the state of each pool.
     #[serde(default = "default_state_dir")]
     pub state_dir: PathBuf,
+    /// The name of this server in pools; the machine's host name if absent.
     #[serde(default)]
     pub name: Option<String>,
+    /// After this many seconds in which all hosts of a pool are silent, the server notifies its own receivers of alerts.
     #[serde(default = "default_tell_after_s")]
     tell_after_s: u64,
+    /// The socket through which the commands of `ev-quorumd` reach the running server.
     #[serde(default)]
     socket: Option<PathBuf>,
 }

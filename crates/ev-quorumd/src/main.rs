@@ -142,4 +142,11 @@ mod tests {
         let missing: Vec<String> = all.filter(|name| !page.contains(name.as_str())).collect();
         assert!(missing.is_empty(), "{missing:?}");
     }
+
+    #[test]
+    fn the_reference_has_each_setting_of_the_configuration_file() {
+        let rows = ev_testkit::table_of_settings(schemars::schema_for!(crate::config::Config).as_value(), "");
+        let table = format!("| setting | default | meaning |\n|---|---|---|\n{rows}");
+        ev_testkit::assert_reference("reference/settings.md", "quorumd.toml", &table);
+    }
 }

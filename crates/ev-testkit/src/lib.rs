@@ -68,3 +68,41 @@ mod tests {
         run_test("no_such_test", Path::new("/"), "exec \"$@\"");
     }
 }
+
+/// Checks a page of the manual that is made from the program. With `EVENKEEL_WRITE_REFERENCE`, it writes the page instead.
+/// `text` is the part between the lines `<!-- begin: PART -->` and `<!-- end: PART -->` of `docs/<page>`.
+///
+/// # Panics
+/// If the page has another text.
+pub fn assert_reference(page: &str, part: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(page);
+    let old = std::fs::read_to_string(&path).expect("the page exists");
+    let (begin, end) = (format!("<!-- begin: {part} -->\n"), format!("<!-- end: {part} -->\n"));
+    let (before, rest) = old.split_once(&begin).expect("the part has a beginning");
+    let (_, after) = rest.split_once(&end).expect("the part has an end");
+    let new = format!("{before}{begin}\n{}\n\n{end}{after}", text.trim_end());
+    if std::env::var_os("EVENKEEL_WRITE_REFERENCE").is_some() {
+        return std::fs::write(&path, new).expect("the page can be written");
+    }
+    assert!(old == new, "docs/{page} is older than the program: run cargo xtask reference, and read what it changes");
+}
+
+/// A table of the settings of a configuration file, from its JSON schema. `prefix` stands before each name.
+///
+/// # Panics
+/// If a setting has no description.
+#[must_use]
+pub fn table_of_settings(schema: &serde_json::Value, prefix: &str) -> String {
+    let mut table = String::new();
+    for (name, setting) in schema["properties"].as_object().expect("the file has settings") {
+        let meaning = setting["description"].as_str().unwrap_or_else(|| panic!("give {name} a doc comment"));
+        let is_required = schema["required"].as_array().is_some_and(|names| names.contains(&name.as_str().into()));
+        let default = match &setting["default"] {
+            _ if is_required => "required".to_owned(),
+            serde_json::Value::Null => String::new(),
+            value => format!("`{value}`"),
+        };
+        table += &format!("| `{prefix}{name}` | {default} | {} |\n", meaning.replace('\n', " "));
+    }
+    table
+}

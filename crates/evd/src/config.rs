@@ -32,24 +32,31 @@ const USER_ID_MAX: u32 = i32::MAX.unsigned_abs();
 
 /// The file's content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Config {
     /// The host's name in the pool; the machine's host name if absent.
     #[serde(default = "machine_name")]
+    #[cfg_attr(test, schemars(extend("default" = null)))]
     pub name: String,
     /// Address on the management network: API, consensus, heartbeats; also the last path for mirror traffic.
     pub management_address: IpAddr,
     /// Addresses on the private links to the other hosts, the preferred one first.
     #[serde(default)]
     pub private_addresses: Vec<IpAddr>,
+    /// TCP port of the API and the console.
     #[serde(default = "api_port")]
     pub api_port: u16,
+    /// TCP port for other members of the pool.
     #[serde(default = "peer_port")]
     pub peer_port: u16,
+    /// UDP port for heartbeats.
     #[serde(default = "heartbeat_port")]
     pub heartbeat_port: u16,
+    /// UDP port for questions by SNMP.
     #[serde(default = "snmp_port")]
     pub snmp_port: u16,
+    /// The Availability Managers of VM number n connect with each other on this TCP port plus n.
     #[serde(default = "link_port_base")]
     pub link_port_base: u16,
     /// Durable state: identity, pool state, replicas, library.
@@ -83,6 +90,7 @@ pub struct Config {
 
 /// How this host carries one pool network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NetworkConfig {
     /// Name of the Linux bridge; the pool's name for it if absent.

@@ -104,6 +104,14 @@ mod tests {
     }
 
     #[test]
+    fn the_reference_has_each_setting_of_the_configuration_file() {
+        let own = ev_testkit::table_of_settings(schemars::schema_for!(Config).as_value(), "");
+        let networks = ev_testkit::table_of_settings(schemars::schema_for!(NetworkConfig).as_value(), "networks.NAME.");
+        let table = format!("| setting | default | meaning |\n|---|---|---|\n{own}{networks}");
+        ev_testkit::assert_reference("reference/settings.md", "evd.toml", &table);
+    }
+
+    #[test]
     fn the_man_page_has_each_option_and_each_setting() {
         let page: BTreeSet<&str> = include_str!("../../../packaging/man/evd.8").split_whitespace().collect();
         let command = Arguments::command();
