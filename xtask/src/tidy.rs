@@ -1,4 +1,6 @@
-//! Style that a machine can check: sizes of files and functions, first lines, leftovers.
+//! Style that a machine can check: sizes of files and functions, first lines, imports, leftovers.
+
+mod imports;
 
 use std::fs;
 use std::path::Path;
@@ -41,6 +43,7 @@ pub fn run() -> Result<()> {
             check_file(&path, name, &mut complaints)?;
         }
     }
+    complaints.extend(imports::complaints(listed.lines())?);
     if complaints.is_empty() {
         return Ok(());
     }
