@@ -1,190 +1,177 @@
-//! Builds, checks and tests the checkout: `cargo xtask ci` and `cargo xtask test`.
+//! Checks and tests the checkout, in tiers: `cargo xtask ci` and `cargo xtask test`.
+//!
+//! A tier has parts. Each part runs although another one has failed. Parts that only compute run beside the others with the lowest
+//! priority, because most other tests wait for daemons and guests.
 
-use std::path::PathBuf;
 use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::needs::{self, NotRun};
-use crate::run::{cargo, show, target};
-use crate::steps::{heading, step};
-use crate::{
-    console, dependencies, guests, kvm, net_snmp, packaging, prometheus, scenarios, second_qemu, setup, speed, tidy,
-    typescript,
-};
+use crate::needs::{self, Need};
+use crate::nextest::{self, Run};
+use crate::programs::{self, Build};
+use crate::run::{cargo, in_spare_time, show, target, together, workspace};
+use crate::steps::{self, Parts, heading};
+use crate::{console, dependencies, guests, junit, kvm, packaging, setup, speed, tidy, tiers};
 
 /// Which tests run.
 #[derive(Debug, Clone, Copy)]
 pub enum Selection<'a> {
-    /// The tests that each change must pass: see [`scenarios`].
+    /// The tests that each change must pass: see [`tiers`].
     EachChange,
-    /// Every test, with all end-to-end scenarios.
+    /// All tests but the long ones, with new seeds.
     All,
+    /// The long tests, with the programs as users get them.
+    Long,
     /// The tests that these arguments of cargo-nextest select.
     By(&'a [String]),
     /// The tests that need KVM or VLANs, as far as these arguments select them.
     Kvm(&'a [String]),
 }
 
-/// Whether the compiler also lints.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Lints {
-    /// A warning is an error.
-    Deny,
-    No,
-}
-
-/// Format, licences and lints, then the tests that each change must pass. The quick checks come first.
-pub fn all() -> Result<()> {
-    setup::run()?;
-    step("checking the format", 2, || show(cargo().args(["fmt", "--all", "--check"])))?;
-    step("checking sizes, first lines and leftovers", 1, tidy::run)?;
-    step("checking licences, bans and sources of dependencies", 2, dependencies::check)?;
-    build_and_test(Selection::EachChange, Lints::Deny)
-}
-
-/// Fails when the documentation links to something that does not exist.
-fn document() -> Result<()> {
-    step("building the code's documentation", 150, || {
-        show(cargo().args(["doc", "--workspace", "--no-deps"]).env("RUSTDOCFLAGS", "--deny warnings"))
-    })
-}
-
 /// Evenkeel leaves 10 GiB free, and the tests fill some.
 const FREE_BYTES_MIN: u64 = 12 << 30;
+/// The share of their schedules that simulations run, unless their code has changed.
+const USUAL_SCHEDULES_PERCENT: &str = "20";
 
-/// The programs of the product.
-pub const PROGRAMS: [&str; 4] = ["ev", "ev-am", "ev-quorumd", "evd"];
-
-/// Builds the programs as users get them, optimised, and those that run them in a lab; returns their folder.
-pub fn build_release(runners: &[&'static str]) -> Result<PathBuf> {
-    console::build_if_old()?;
-    step("building the programs, optimised", 600, || {
-        let programs = PROGRAMS.iter().chain(runners).flat_map(|name| ["--bin", *name]);
-        show(cargo().args(["build", "--release", "--workspace"]).args(programs))?;
-        build_ramtrack(cargo(), &["--release"])
-    })?;
-    Ok(target().join("release"))
-}
-
-/// Builds the programs as the tests get them, and those that run them in a lab; returns their folder.
-pub fn build_debug(runners: &[&'static str]) -> Result<PathBuf> {
-    console::build_if_old()?;
-    step("building the programs", 300, || {
-        let programs = PROGRAMS.iter().chain(runners).flat_map(|name| ["--bin", *name]);
-        show(cargo().args(["build", "--workspace"]).args(programs))?;
-        build_ramtrack(cargo(), &[])
-    })?;
-    Ok(target().join("debug"))
-}
-
-/// Builds an example, optimised, and returns its path. For a single package, Cargo would choose other features and build its dependencies again.
-pub fn build_example(name: &str) -> Result<PathBuf> {
-    show(cargo().args(["build", "--release", "--workspace", "--example", name]))?;
-    Ok(target().join("release/examples").join(name))
-}
-
-/// The library that QEMU loads. No program links it, so no other build makes it.
-fn build_ramtrack(mut cargo: Command, options: &[&str]) -> Result<()> {
-    show(cargo.args(["build", "--package", "ev-ramtrack"]).args(options))
-}
-
-/// Cargo that compiles the workspace with clippy, if it is to lint. `cargo clippy` would read all code a second time, which takes minutes.
-fn compiler(lints: Lints) -> Command {
-    let mut cargo = cargo();
-    if lints == Lints::Deny {
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
-        // The form in which `cargo clippy` hands arguments to it.
-        cargo.env("CLIPPY_ARGS", "--deny__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
-    }
-    cargo
+/// Format, licences and lints, and the tests that each change must pass. The quick checks come first.
+pub fn all() -> Result<()> {
+    console::require_node()?;
+    with_report(|parts| {
+        parts.run("checking the format", 2, || show(cargo().args(["fmt", "--all", "--check"])));
+        parts.run("checking sizes, first lines, imports and leftovers", 1, tidy::run);
+        parts.run("checking licences, bans and sources of dependencies", 2, dependencies::check);
+        each_change(parts, prepare(guests::make_small)?, || {
+            parts.run("checking the console's lints and format", 10, console::lint);
+            parts.run("checking lints", 400, lint);
+        })
+    })
 }
 
 /// Sets up, builds the tests and the programs that they run, and runs them.
 pub fn test(selection: Selection<'_>) -> Result<()> {
-    build_and_test(selection, Lints::No)
-}
-
-fn build_and_test(selection: Selection<'_>, lints: Lints) -> Result<()> {
-    setup::run()?;
-    second_qemu::ensure()?;
-    net_snmp::ensure()?;
-    prometheus::ensure()?;
-    typescript::ensure()?;
-    console::build_if_old()?;
-    match selection {
-        Selection::EachChange => guests::make_small()?,
-        Selection::All | Selection::By(_) | Selection::Kvm(_) => guests::make()?,
+    if !matches!(selection, Selection::Kvm(_)) {
+        needs::announce();
     }
-    step("building programs and tests", 420, || {
-        build_ramtrack(compiler(lints), &[])?;
-        show(compiler(lints).args(["nextest", "run", "--workspace", "--no-run"]))
-    })?;
-    check_room()?;
-    let by_filter = |filter: &str| ["--workspace", "--filterset", filter].map(str::to_owned);
     match selection {
-        Selection::EachChange => step("running the tests that each change must pass", 700, || {
-            run_tests(nextest(lints)?, lints, &by_filter(&scenarios::filter()))
-        }),
-        Selection::All => {
-            document()?;
-            let mut tests = nextest(lints)?;
-            tests.arg("--no-fail-fast");
-            step("running all tests that need no optimised programs", 2_600, || {
-                run_tests(tests, lints, &by_filter(&format!("not {}", scenarios::OPTIMISED)))
-            })?;
-            guests::machine::ensure()?;
-            packaging::build()?;
-            let programs = build_release(&["ev-lab"])?;
-            let mut tests = nextest(lints)?;
-            tests.arg("--no-fail-fast").env("EV_TEST_PROGRAMS", programs);
-            step("running the tests with optimised programs", 2_600, || {
-                run_tests(tests, lints, &by_filter(scenarios::OPTIMISED))
-            })
-        }
+        Selection::EachChange => with_report(|parts| each_change(parts, prepare(guests::make_small)?, || ())),
+        Selection::All => with_report(all_but_long),
+        Selection::Long => with_report(long),
         Selection::By(arguments) => {
-            let tests = nextest(lints)?;
+            let run = Run::of("selected", arguments, prepare(guests::make)?)?;
             heading("running the selected tests");
-            run_tests(tests, lints, &in_workspace(arguments))
+            run.show()
         }
-        Selection::Kvm(arguments) => kvm::test(&needs::list(compiler(lints), &in_workspace(arguments))?),
+        Selection::Kvm(arguments) => {
+            prepare(guests::make)?;
+            kvm::test(&needs::list(&nextest::in_workspace(arguments))?)
+        }
     }
 }
 
-/// These arguments of cargo-nextest, for all packages unless they name one. Cargo ignores `-p` beside `--workspace`.
-fn in_workspace(arguments: &[String]) -> Vec<String> {
-    let names_package = arguments.iter().any(|text| text.starts_with("-p") || text.starts_with("--package"));
-    (!names_package).then(|| "--workspace".to_owned()).into_iter().chain(arguments.iter().cloned()).collect()
+/// Runs the tests that check the pages of `docs/reference`, and lets them write these pages. Some share a page, so one runs at a time.
+pub fn write_reference() -> Result<()> {
+    let tests = ["nextest", "run", "--workspace", "--test-threads", "1", "--filterset", "test(/::the_reference_has_/)"];
+    show(cargo().args(tests).env("EVENKEEL_WRITE_REFERENCE", "1"))
 }
 
-/// Runs the tests that `arguments` select, and then lists those that this machine can't run.
-fn run_tests(mut nextest: Command, lints: Lints, arguments: &[String]) -> Result<()> {
-    let not_run = NotRun::of(&needs::list(compiler(lints), &selecting(arguments))?);
-    let has_separator = arguments.iter().any(|text| text == "--");
-    let outcome = show(nextest.args(arguments).args((!has_separator).then_some("--")).args(not_run.skips()));
-    eprint!("{}", not_run.report());
-    outcome
+/// Runs a tier, and keeps the times of its steps.
+fn with_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
+    let parts = Parts::default();
+    let outcome = tier(&parts);
+    junit::keep("steps", &junit::report("steps", &steps::finished()))?;
+    eprintln!("\nThe times of all steps and tests are in {}", junit::folder().display());
+    outcome.and(parts.end())
 }
 
-/// The arguments that select tests. `cargo nextest list` refuses the options that only say how to run them.
-fn selecting(arguments: &[String]) -> Vec<String> {
-    const WITH_VALUE: [&str; 7] = ["-E", "--filterset", "-p", "--package", "--test", "--bin", "--exclude"];
-    const ALONE: [&str; 3] = ["--workspace", "--lib", "--bins"];
-    let (mut kept, mut follows_other_option) = (Vec::new(), false);
-    let mut words = arguments.iter().cloned();
-    while let Some(word) = words.next() {
-        let option = word.split('=').next().unwrap_or_default();
-        let is_other_option = word.starts_with('-') && !WITH_VALUE.contains(&option) && !ALONE.contains(&option);
-        if WITH_VALUE.contains(&word.as_str()) {
-            kept.push(word);
-            kept.extend(words.next());
-        } else if !is_other_option && (word.starts_with('-') || !follows_other_option) {
-            // A word after an unknown option can be its value. Without that word, more tests are listed, never fewer.
-            kept.push(word);
-        }
-        follows_other_option = is_other_option;
+/// Gets what the tests need while they are built. Returns the slowness of this machine.
+fn prepare(make_guests: fn() -> Result<()>) -> Result<f64> {
+    setup::require_root()?;
+    check_room()?;
+    let get = || setup::for_tests().and_then(|()| console::build_if_old()).and_then(|()| make_guests());
+    let (built, got) = together(programs::build_tests, get);
+    built.and(got)?;
+    speed::slowness()
+}
+
+/// `also` runs in the processors' spare time, after the simulations.
+fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Result<()> {
+    let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::each_change()), slowness)?;
+    if !have_decisions_changed() {
+        decisions.command.env("EVENKEEL_SCHEDULES_PERCENT", USUAL_SCHEDULES_PERCENT);
     }
-    kept
+    let programs = Run::filtered("programs", &tiers::programs(&tiers::each_change()), slowness)?;
+    together(
+        || parts.run("running the tests of programs, and one scenario for each kind of fault", 480, || programs.show()),
+        || {
+            parts.run("running the tests of decisions, and simulations", 240, || decisions.by(in_spare_time));
+            also();
+        },
+    );
+    Ok(())
+}
+
+/// Whether the last commit, or the work since then, has touched code that the simulations run. `true` if git can't tell.
+fn have_decisions_changed() -> bool {
+    let mut git = Command::new("git");
+    git.args(["diff", "--quiet", "HEAD~1", "--"]).args(tiers::DECISIONS.map(|name| format!("crates/{name}")));
+    !git.current_dir(workspace()).output().is_ok_and(|output| output.status.success())
+}
+
+fn all_but_long(parts: &Parts) -> Result<()> {
+    Need::Tracking.require("--all")?;
+    let (slowness, first_seed) = (prepare(guests::make)?, first_seed()?);
+    let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::all()), slowness)?;
+    decisions.command.env(FIRST_SEED, &first_seed);
+    let programs = Run::filtered("programs", &tiers::programs(&tiers::all()), slowness)?;
+    together(
+        || parts.run("running the tests of programs, and all ordinary scenarios", 4_200, || programs.show()),
+        || {
+            let name = format!("running the tests of decisions, and simulations with {FIRST_SEED}={first_seed}");
+            parts.run(&name, 900, || decisions.by(in_spare_time));
+            parts.run("building the code's documentation", 400, document);
+        },
+    );
+    Ok(())
+}
+
+fn long(parts: &Parts) -> Result<()> {
+    Need::Tracking.require("--long")?;
+    Need::Node.require("--long")?;
+    let slowness = prepare(guests::make)?;
+    parts.run("checking dependencies for known vulnerabilities", 300, dependencies::check_advisories);
+    guests::machine::ensure()?;
+    packaging::build()?;
+    let mut run = Run::filtered("long", &tiers::long(), slowness)?;
+    run.command.env("EV_TEST_PROGRAMS", Build::Release.programs(&["ev-lab"])?);
+    parts.run("running the long tests with optimised programs", 4_200, || run.show());
+    Ok(())
+}
+
+/// The variable with the first seed of each simulation.
+const FIRST_SEED: &str = "EVENKEEL_FIRST_SEED";
+
+/// A seed that no earlier run has used, unless the caller has set one.
+fn first_seed() -> Result<String> {
+    let new = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1_000_000;
+    Ok(std::env::var(FIRST_SEED).unwrap_or_else(|_| new.to_string()))
+}
+
+/// Cargo with a folder of its own for checks, so that the tests need not wait for its lock.
+fn checker(command: &str) -> Command {
+    let mut cargo = cargo();
+    cargo.args([command, "--workspace", "--quiet", "--target-dir"]).arg(target().join("checks"));
+    cargo
+}
+
+fn lint() -> Result<()> {
+    in_spare_time(checker("clippy").args(["--all-targets", "--keep-going", "--", "--deny", "warnings"]))
+}
+
+/// Fails when the documentation links to something that does not exist.
+fn document() -> Result<()> {
+    in_spare_time(checker("doc").args(["--no-deps", "--keep-going"]).env("RUSTDOCFLAGS", "--deny warnings"))
 }
 
 /// Hosts refuse images when their disk is nearly full, and the hosts of the tests have this machine's disk.
@@ -201,22 +188,4 @@ fn check_room() -> Result<()> {
         free >> 30
     );
     Ok(())
-}
-
-fn nextest(lints: Lints) -> Result<Command> {
-    let mut tests = compiler(lints);
-    tests.args(["nextest", "run"]).env(ev_pace::SLOWNESS_VARIABLE, speed::slowness()?.to_string());
-    Ok(tests)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::selecting;
-
-    #[test]
-    fn options_that_only_say_how_to_run_tests_do_not_reach_the_listing() {
-        let kept = |line: &str| selecting(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).join(" ");
-        assert_eq!(kept("--workspace --no-fail-fast -E test(ram) -j 1"), "--workspace -E test(ram)");
-        assert_eq!(kept("--package=ev-vm takeover --no-capture"), "--package=ev-vm takeover");
-    }
 }

@@ -7,19 +7,19 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, ensure};
 
 use crate::packages;
-use crate::run::{quiet, show, workspace};
+use crate::run::{in_spare_time, quiet, show, workspace};
 use crate::steps::step;
 
 /// The oldest release of Node that the tools run on.
 const NODE_MIN: u32 = 20;
 
-/// Builds the console if it is older than its source, and fails without Node. After each build of the console, evd must be compiled again.
+/// Builds the console if it is older than its source, and fails without Node. An optimised evd must be compiled after it.
 pub fn require() -> Result<()> {
     require_node()?;
     build_if_old()
 }
 
-fn require_node() -> Result<()> {
+pub fn require_node() -> Result<()> {
     ensure!(
         has_node(),
         "the console needs Node {NODE_MIN} or newer, with npm. Debian 13 has it (apt install nodejs npm), Debian 12 only an older one. Everything else is built without it"
@@ -27,8 +27,20 @@ fn require_node() -> Result<()> {
     Ok(())
 }
 
-/// Checks, tests and builds the console.
-pub fn build() -> Result<()> {
+/// Makes the folder of the built console. An evd that is not optimised reads the console from it while it runs, but only if the
+/// folder was there when evd was compiled.
+pub fn make_folder() -> Result<()> {
+    std::fs::create_dir_all(workspace().join("console/dist/site")).context("making console/dist/site")
+}
+
+/// Checks the files that are newer than ESLint and Prettier in this project.
+pub fn lint() -> Result<()> {
+    let folder = install_tools()?;
+    in_spare_time(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(folder))
+}
+
+/// Returns the folder of the console.
+fn install_tools() -> Result<PathBuf> {
     require_node()?;
     let folder = workspace().join("console");
     if changed(&folder.join("package-lock.json"))? > changed(&folder.join("node_modules/.package-lock.json"))? {
@@ -39,6 +51,12 @@ pub fn build() -> Result<()> {
             packages::with_patience(install).map(drop)
         })?;
     }
+    Ok(folder)
+}
+
+/// Checks, tests and builds the console.
+pub fn build() -> Result<()> {
+    let folder = install_tools()?;
     step("building the console", 15, || {
         let mut build = Command::new("npm");
         build.args(["run", "--silent", "build"]).current_dir(&folder);
@@ -71,7 +89,7 @@ pub fn build_if_old() -> Result<()> {
     if newest.flatten() > changed(&folder.join("dist/site/index.html.gz"))? { build() } else { Ok(()) }
 }
 
-fn has_node() -> bool {
+pub fn has_node() -> bool {
     let version = quiet(Command::new("node").arg("--version")).unwrap_or_default();
     let major = version.trim().trim_start_matches('v').split('.').next().and_then(|major| major.parse::<u32>().ok());
     major.is_some_and(|major| major >= NODE_MIN) && Command::new("npm").arg("--version").output().is_ok()

@@ -8,14 +8,15 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::bench::Output;
+use crate::programs::Build;
 use crate::steps::step;
-use crate::{ci, guests, setup, speed};
+use crate::{guests, setup, speed};
 
 /// Sets up, builds, and tries all faults whose names contain the words, at one level if it is given. Fails if one was not survived.
 pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
     setup::run()?;
     guests::make()?;
-    let programs = ci::build_debug(&["ev-faults"])?;
+    let programs = Build::Shared.programs(&["ev-faults"])?;
     let slowness = speed::slowness()?;
     let (mut rows, mut status) = (Vec::new(), None);
     step("bringing faults about, one after the other", 2_400, || {

@@ -8,21 +8,25 @@ mod dependencies;
 #[cfg(test)]
 mod everrun;
 mod faults;
+mod fuzz;
 mod guests;
+mod junit;
 mod kvm;
 mod needs;
 mod net_snmp;
+mod nextest;
 mod packages;
 mod packaging;
+mod programs;
 mod prometheus;
 mod run;
-mod scenarios;
 mod second_qemu;
 mod setup;
 mod soak;
 mod speed;
 mod steps;
 mod tidy;
+mod tiers;
 mod typescript;
 
 use std::process::ExitCode;
@@ -31,6 +35,7 @@ use std::time::Instant;
 use clap::{Parser, Subcommand};
 
 use crate::ci::Selection;
+use crate::programs::Build;
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Everything a developer of Evenkeel runs")]
@@ -47,9 +52,12 @@ enum Command {
     Guests,
     /// Set up, build, and run the tests that each change must pass
     Test {
-        /// Run every test, with all end-to-end scenarios, which takes about three times as long
+        /// Run all tests but the long ones, with new seeds for the simulations. It takes up to 90 minutes
         #[arg(long)]
         all: bool,
+        /// Run the long tests, as before a release: many busy guests, the packages, twenty snapshots. It takes about 90 minutes
+        #[arg(long, conflicts_with_all = ["all", "kvm", "nextest"])]
+        long: bool,
         /// Run the tests that need KVM or VLANs. If this machine's KVM can't run them, an emulated machine does, which takes hours
         #[arg(long, conflicts_with = "all")]
         kvm: bool,
@@ -92,34 +100,46 @@ enum Command {
         #[arg(long, default_value_t = 1)]
         seed: u64,
     },
+    /// Search for input that makes a parser panic or hang
+    Fuzz {
+        /// How long each target runs
+        #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+        minutes: u64,
+        /// Only these targets. They are the files in fuzz/fuzz_targets
+        targets: Vec<String>,
+    },
     /// Measure speed, pauses and costs
-    #[command(subcommand)]
-    Bench(bench::Bench),
+    Bench {
+        #[command(subcommand)]
+        bench: bench::Bench,
+        /// Measure the build of the tests and the demo. That saves a build, but users get faster programs
+        #[arg(long, global = true)]
+        test_build: bool,
+    },
     /// Build the console for browsers, which evd then serves. It needs Node 20
     Console,
     /// Take the pictures of the console in the documents again. Run it after a change that they should show
     Pictures,
+    /// Write the references of commands, settings and alerts in docs/reference again, from the programs
+    Reference,
     /// Build the Debian packages into target/packages. Built on Debian 12, they are for Debian 12 and 13
     Package,
     /// Run what continuous integration runs: format, licences, lints, tests
     Ci,
     /// Check licences, bans and sources of dependencies by deny.toml
     Deny,
-    /// Check sizes of files and functions, first lines, and leftovers
+    /// Check sizes of files and functions, first lines, imports, and leftovers
     Tidy,
 }
 
 fn main() -> ExitCode {
     let start = Instant::now();
     let result = match Arguments::parse().command {
-        Command::Setup => setup::run()
-            .and_then(|()| second_qemu::ensure())
-            .and_then(|()| net_snmp::ensure())
-            .and_then(|()| prometheus::ensure())
-            .and_then(|()| typescript::ensure()),
+        Command::Setup => setup::for_tests(),
         Command::Guests => setup::run().and_then(|()| guests::make()).and_then(|()| guests::machine::ensure()),
         Command::Test { kvm: true, nextest, .. } => ci::test(Selection::Kvm(&nextest)),
         Command::Test { nextest, .. } if !nextest.is_empty() => ci::test(Selection::By(&nextest)),
+        Command::Test { long: true, .. } => ci::test(Selection::Long),
         Command::Test { all: true, .. } => ci::test(Selection::All),
         Command::Test { .. } => ci::test(Selection::EachChange),
         Command::Demo { stay: true, .. } => demo::stay(),
@@ -127,9 +147,13 @@ fn main() -> ExitCode {
         Command::Demo { rounds, lose_a_row, .. } => demo::run(rounds, lose_a_row),
         Command::Faults { words, level, output } => faults::run(&words, level, output),
         Command::Soak { minutes, seed } => soak::run(minutes, seed),
-        Command::Bench(bench) => bench::run(&bench),
+        Command::Fuzz { minutes, targets } => fuzz::run(minutes, &targets),
+        Command::Bench { bench, test_build } => {
+            bench::run(&bench, if test_build { Build::Shared } else { Build::Release })
+        }
         Command::Console => console::build(),
         Command::Pictures => demo::take_pictures(),
+        Command::Reference => ci::write_reference(),
         Command::Package => packaging::build(),
         Command::Ci => ci::all(),
         Command::Deny => dependencies::check(),

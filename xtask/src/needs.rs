@@ -7,8 +7,11 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
+
+use crate::console;
+use crate::run::cargo;
 
 /// Something that a test needs and that `cargo xtask setup` can't install.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +21,10 @@ pub enum Need {
     /// KVM that runs ordinary guests.
     Kvm,
     Vlans,
+    /// A kernel that tells which pages a guest has written, for Level 3 and moves.
+    Tracking,
+    /// Node and npm, for the console and the TypeScript client.
+    Node,
 }
 
 /// The tests that make VLAN interfaces.
@@ -28,6 +35,11 @@ const WITH_VLANS: [&str; 4] = [
     "after_a_detour_an_uplink_stays_out_of_a_bridge_that_has_got_another_uplink_meanwhile",
 ];
 
+/// Parts of the names of the tests that each change must pass, and that track a guest's memory.
+const WITH_TRACKING: [&str; 0] = [];
+/// The oldest Linux that tracks a guest's memory, as `ev check` says it.
+const LINUX_MIN: [u32; 3] = [6, 8, 10];
+
 /// The need of the test with this name, which includes its modules.
 pub fn need_of(name: &str) -> Option<Need> {
     let function = name.rsplit("::").next().unwrap_or(name);
@@ -36,20 +48,60 @@ pub fn need_of(name: &str) -> Option<Need> {
         Some(Need::Kvm)
     } else if function.contains("under_kvm") {
         Some(Need::KvmDevice)
+    } else if WITH_VLANS.contains(&function) {
+        Some(Need::Vlans)
+    } else if name.starts_with("console::") || name.starts_with("typescript::") || function.ends_with("in_the_console")
+    {
+        Some(Need::Node)
     } else {
-        WITH_VLANS.contains(&function).then_some(Need::Vlans)
+        WITH_TRACKING.iter().any(|part| name.starts_with(part)).then_some(Need::Tracking)
     }
 }
 
 impl Need {
     /// Why tests with this need are left out when `--kvm` is not given. `None`: they run.
-    fn why_not(self) -> Option<&'static str> {
+    pub fn why_not(self) -> Option<&'static str> {
         match self {
-            Self::KvmDevice => (!Path::new("/dev/kvm").exists()).then_some("this machine has no /dev/kvm"),
-            Self::Kvm => Some("they need ordinary guests under KVM"),
-            Self::Vlans => (!has_vlans()).then_some("this machine's kernel has no VLANs"),
+            Self::KvmDevice if !Path::new("/dev/kvm").exists() => {
+                Some("this machine has no /dev/kvm (`cargo xtask test --kvm` runs them)")
+            }
+            Self::KvmDevice => Self::Tracking.why_not(),
+            Self::Kvm => Some("they need ordinary guests under KVM (`cargo xtask test --kvm` runs them)"),
+            Self::Vlans => {
+                (!has_vlans()).then_some("this machine's kernel has no VLANs (`cargo xtask test --kvm` runs them)")
+            }
+            Self::Tracking => {
+                let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+                (!tracks_memory(&release)).then_some(
+                    "Level 3 needs Linux 6.8.10 or newer (Debian 12: `apt install linux-image-6.12-amd64`, then reboot)",
+                )
+            }
+            Self::Node => (!console::has_node()).then_some("the console needs Node 20 or newer, with npm"),
         }
     }
+
+    /// Whether `--kvm` runs the tests with this need.
+    pub fn is_for_kvm(self) -> bool {
+        matches!(self, Self::KvmDevice | Self::Kvm | Self::Vlans)
+    }
+
+    /// Fails at once if this machine lacks what a whole tier needs.
+    pub fn require(self, tier: &str) -> Result<()> {
+        self.why_not().map_or(Ok(()), |why| bail!("{tier} can't run on this machine, because {why}"))
+    }
+}
+
+/// Says before the build which kinds of tests will be left out.
+pub fn announce() {
+    for why in [Need::Tracking, Need::Node].into_iter().filter_map(Need::why_not) {
+        eprintln!("Some tests can't run on this machine, because {why}. The run lists them at its end.");
+    }
+}
+
+/// `release` is what `uname -r` prints.
+fn tracks_memory(release: &str) -> bool {
+    let numbers = release.trim().split(['.', '-', '+']).map_while(|part| part.parse::<u32>().ok());
+    numbers.take(LINUX_MIN.len()).ge(LINUX_MIN)
 }
 
 /// Tries to make a VLAN interface in a network namespace that ends with the attempt.
@@ -93,8 +145,9 @@ struct FilterMatch {
     status: String,
 }
 
-/// The tests that these arguments of cargo-nextest select. `cargo` has the environment with which they were built.
-pub fn list(mut cargo: Command, arguments: &[String]) -> Result<Vec<Test>> {
+/// The tests that these arguments of cargo-nextest select.
+pub fn list(arguments: &[String]) -> Result<Vec<Test>> {
+    let mut cargo = cargo();
     cargo.args(["nextest", "list", "--cargo-quiet", "--message-format", "json"]).args(arguments);
     let output = cargo.stderr(Stdio::inherit()).output().context("starting cargo nextest list")?;
     ensure!(output.status.success(), "could not list the tests that {arguments:?} select");
@@ -121,7 +174,11 @@ impl NotRun {
         for (need, name) in names.filter_map(|name| Some((need_of(name)?, name))) {
             by_need.entry(need).or_default().push(name.to_owned());
         }
-        Self(by_need.into_iter().filter_map(|(need, names)| Some((why_not(need)?, names))).collect())
+        let mut by_reason = BTreeMap::<_, Vec<String>>::new();
+        for (why, names) in by_need.into_iter().filter_map(|(need, names)| Some((why_not(need)?, names))) {
+            by_reason.entry(why).or_default().extend(names);
+        }
+        Self(by_reason)
     }
 
     /// The arguments, after `--`, that make cargo-nextest leave these tests out.
@@ -133,7 +190,7 @@ impl NotRun {
     pub fn report(&self) -> String {
         let mut text = String::new();
         for (why, names) in &self.0 {
-            let _ = writeln!(text, "not run, because {why} (`cargo xtask test --kvm` runs them):");
+            let _ = writeln!(text, "not run, because {why}:");
             text.extend(names.iter().map(|name| format!("    {name}\n")));
         }
         text
@@ -157,6 +214,12 @@ mod tests {
         assert_eq!(not_run.skips().collect::<Vec<_>>(), ["--skip", NAMES[1]]);
         assert!(not_run.report().contains("because there are no VLANs") && not_run.report().contains(NAMES[1]));
         assert_eq!(NotRun::with(NAMES.into_iter(), |_| None).report(), "");
+    }
+
+    #[test]
+    fn the_kernel_of_debian_12_is_too_old_for_level_3() {
+        assert!(!["6.1.0-37-amd64\n", "6.8.9", "5.15.200", ""].into_iter().any(tracks_memory));
+        assert!(["6.8.10\n", "6.12.38+deb12-amd64", "7.0.0-rc1", "6.10"].into_iter().all(tracks_memory));
     }
 
     #[test]

@@ -7,20 +7,21 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::programs::Build;
 use crate::run::{quiet, show, target, workspace};
 use crate::steps::step;
-use crate::{ci, console, setup};
+use crate::{console, setup};
 
 /// Whom `packaging/debian/control` names too.
 const MAINTAINER: &str = "The Evenkeel authors <evenkeel@localhost>";
 
 /// Sets up, builds everything that is in the packages, and packs it into `target/packages`.
 pub fn build() -> Result<()> {
-    setup::run()?;
-    setup::install_missing(&["debhelper"])?;
+    setup::require_root()?;
     // Without Node, other commands leave the console out. Packages must have it.
     console::require()?;
-    let programs = ci::build_release(&[])?;
+    setup::install_missing(&["debhelper", "make"])?;
+    let programs = Build::Release.programs(&[])?;
     let folder = target().join("packages");
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
@@ -84,7 +85,10 @@ mod tests {
         });
         let files: BTreeSet<String> = lists.map(|mut words| words.swap_remove(0)).collect();
         let programs: BTreeSet<&str> = files.iter().filter_map(|file| file.strip_prefix("release/")).collect();
-        assert_eq!(programs, ci::PROGRAMS.into_iter().chain(["libev_ramtrack.so"]).collect::<BTreeSet<_>>());
+        assert_eq!(
+            programs,
+            crate::programs::PROGRAMS.into_iter().chain(["libev_ramtrack.so"]).collect::<BTreeSet<_>>()
+        );
         let made_later = |file: &&String| file.starts_with("release/") || file.starts_with("made/");
         let missing: Vec<_> =
             files.iter().filter(|file| !made_later(file) && !workspace().join(file).exists()).collect();

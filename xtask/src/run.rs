@@ -1,5 +1,6 @@
 //! Running other programs, with errors that say what was run.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -19,7 +20,7 @@ pub fn target() -> PathBuf {
 pub fn show(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("starting {command:?}"))?;
     if !status.success() {
-        bail!("{command:?} failed ({status})");
+        bail!("{} failed ({status})", name_of(command));
     }
     Ok(())
 }
@@ -39,4 +40,32 @@ pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(workspace());
     command
+}
+
+/// Runs a command so that it gets a processor only when no other program wants one. Its output is shown when it has ended.
+pub fn in_spare_time(command: &mut Command) -> Result<()> {
+    let mut idle = Command::new("chrt");
+    idle.args(["--idle", "0"]).arg(command.get_program()).args(command.get_args());
+    idle.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    let folder = command.get_current_dir().unwrap_or(workspace());
+    let output = idle.current_dir(folder).output().with_context(|| format!("starting {idle:?}"))?;
+    eprint!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if !output.status.success() {
+        bail!("{} failed ({})", name_of(command), output.status);
+    }
+    Ok(())
+}
+
+/// A command with its first arguments. Filters of tests would fill the screen.
+fn name_of(command: &Command) -> String {
+    let words = std::iter::once(command.get_program()).chain(command.get_args()).map(OsStr::to_string_lossy);
+    words.take_while(|word| word != "--filterset").collect::<Vec<_>>().join(" ")
+}
+
+/// Does two things at the same time.
+pub fn together<A, B: Send>(first: impl FnOnce() -> A, second: impl FnOnce() -> B + Send) -> (A, B) {
+    std::thread::scope(|scope| {
+        let second = scope.spawn(second);
+        (first(), second.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
 }

@@ -4,57 +4,93 @@ use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::packages;
-use crate::run::{cargo, quiet, show};
+use crate::run::{cargo, quiet};
 use crate::steps::step;
+use crate::{console, net_snmp, packages, prometheus, second_qemu, typescript};
 
-/// Packages that the product, its guests, its tests and its benchmarks use.
-const PACKAGES: [&str; 29] = [
-    "busybox-static",
-    "chromium",
+/// Packages for a lab with the tiny guest.
+const OF_LAB: [&str; 8] =
+    ["busybox-static", "e2fsprogs", "iproute2", "kmod", "nftables", "qemu-system-x86", "qemu-utils", "seabios"];
+/// Packages with which the other guests are made and checked.
+const OF_GUESTS: [&str; 10] = [
     "cpio",
-    "curl",
     "dosfstools",
-    "e2fsprogs",
     "fdisk",
-    "fio",
-    "iproute2",
-    "kmod",
-    "libnbd-bin",
     "mmdebstrap",
     "mtools",
-    "nftables",
-    "openssl",
-    "ovmf",
     "postgresql-client-15",
     "postgresql-15",
-    "python3-aiosmtpd",
-    "qemu-system-x86",
-    "qemu-utils",
-    "seabios",
     "syslinux",
     "syslinux-common",
+    "zstd",
+];
+/// Packages that only tests and benchmarks use.
+const OF_TESTS: [&str; 11] = [
+    "chromium",
+    "curl",
+    "fio",
+    "libnbd-bin",
+    "openssl",
+    "ovmf",
+    "python3-aiosmtpd",
     "systemd",
     "tcpdump",
     "tinyproxy-bin",
     "xfsprogs",
-    "zstd",
 ];
+/// The release of the test runner that is built if none is installed.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
 
 /// The two that must come from the same suite: a newer `qemu-utils` and an older `qemu-system-x86` exclude each other.
 const QEMU_PACKAGES: [&str; 2] = ["qemu-system-x86", "qemu-utils"];
 
-/// Installs what is missing.
-pub fn run() -> Result<()> {
+pub fn require_root() -> Result<()> {
     ensure!(
-        is_root(),
+        rustix::process::geteuid().is_root(),
         "this needs root: it installs packages and makes network namespaces. Run it again as root (sudo -E cargo xtask …)"
     );
-    install_missing(&PACKAGES)?;
-    if Command::new("cargo-nextest").arg("--version").output().is_err() {
-        step("building cargo-nextest", 300, || show(cargo().args(["install", "--locked", "cargo-nextest"])))?;
-    }
     Ok(())
+}
+
+/// Installs what a lab with the tiny guest needs.
+pub fn for_lab() -> Result<()> {
+    require_root()?;
+    install_missing(&OF_LAB)
+}
+
+/// Installs what a lab with any guest needs.
+pub fn for_guests() -> Result<()> {
+    require_root()?;
+    install_missing(&[&OF_LAB[..], &OF_GUESTS].concat())
+}
+
+/// Installs all packages.
+pub fn run() -> Result<()> {
+    require_root()?;
+    install_missing(&[&OF_LAB[..], &OF_GUESTS, &OF_TESTS].concat())
+}
+
+/// Installs all packages, and the other programs that tests run.
+pub fn for_tests() -> Result<()> {
+    run()?;
+    install_tool("cargo-nextest", NEXTEST)?;
+    second_qemu::ensure()?;
+    net_snmp::ensure()?;
+    prometheus::ensure()?;
+    if console::has_node() { typescript::ensure() } else { Ok(()) }
+}
+
+/// Builds a tool for Cargo unless `program` is installed. It is not optimised, because that takes much longer.
+pub fn install_tool(program: &str, release: &str) -> Result<()> {
+    if Command::new(program).arg("--version").output().is_ok() {
+        return Ok(());
+    }
+    step(&format!("building {release}"), 240, || {
+        let mut install = cargo();
+        install.args(["install", "--locked", "--debug", release]).env("CARGO_PROFILE_DEV_DEBUG", "false");
+        // In the checkout's build folder, it would wait for the lock of another build.
+        quiet(install.env_remove("CARGO_TARGET_DIR")).map(drop)
+    })
 }
 
 /// Installs those of these packages that are missing.
@@ -64,10 +100,6 @@ pub fn install_missing(packages: &[&str]) -> Result<()> {
         return Ok(());
     }
     step(&format!("installing {}", missing.join(" ")), 40, || install(&missing))
-}
-
-fn is_root() -> bool {
-    rustix::process::geteuid().is_root()
 }
 
 fn installed(package: &str) -> bool {

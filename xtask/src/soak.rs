@@ -4,15 +4,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::programs::Build;
 use crate::run::show;
 use crate::steps::step;
-use crate::{ci, guests, setup, speed};
+use crate::{guests, setup, speed};
 
 /// Sets up, builds, and runs rounds until the time is over. Fails at the first check that does not hold.
 pub fn run(minutes: u64, seed: u64) -> Result<()> {
     setup::run()?;
     guests::make_small()?;
-    let programs = ci::build_release(&["ev-soak"])?;
+    let programs = Build::Shared.programs(&["ev-soak"])?;
     let slowness = speed::slowness()?;
     let mut soak = Command::new(programs.join("ev-soak"));
     soak.args([minutes, seed].map(|number| number.to_string())).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());

@@ -13,7 +13,7 @@ const QUIET_MAX: Duration = Duration::from_secs(2);
 fn main() -> ExitCode {
     let program = std::env::current_exe().expect("a running program has a path").with_file_name("xtask");
     let mut build = without_package(Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into())));
-    build.args(["build", "--package", "xtask"]);
+    build.args(["build", "--workspace", "--bin", "xtask", "--example", "test-features"]);
     if program.exists() {
         build.arg("--quiet");
         std::thread::spawn(|| {

@@ -8,8 +8,6 @@ use serde_json::{Map, Value, json};
 
 use super::Output;
 use super::lab::{self, printed};
-use crate::ci::build_example;
-use crate::run::target;
 use crate::steps::heading;
 
 /// Memory in GiB, MiB that were written once, pages written in each epoch.
@@ -39,7 +37,7 @@ impl Extent {
 
 pub fn run(extent: &Extent, output: Output) -> Result<()> {
     lab::build()?;
-    build_example("pause")?;
+    super::build().example("pause")?;
     let mut measured = Map::new();
     heading("pauses");
     for (name, case) in CASES {
@@ -71,7 +69,8 @@ pub fn run(extent: &Extent, output: Output) -> Result<()> {
 /// Median and p99 of a case's pauses, in milliseconds.
 pub fn pause(case: &str, checkpoints: u32) -> Result<Value> {
     let count = checkpoints.to_string();
-    let text = printed(Command::new(target().join("release/examples/pause")).args(["--checkpoints", &count, case]))?;
+    let text =
+        printed(Command::new(super::build().folder().join("examples/pause")).args(["--checkpoints", &count, case]))?;
     let line: Value = serde_json::from_str(text.trim()).context("reading what was measured of a pause")?;
     eprintln!("{line}");
     Ok(line["pause_ms"].clone())

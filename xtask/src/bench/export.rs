@@ -6,12 +6,11 @@ use anyhow::{Context, Result};
 use serde_json::{Map, Value};
 
 use super::lab::printed;
-use crate::ci::build_example;
 use crate::steps::heading;
 
 /// 1: as fast as `qemu-img`.
 pub fn measure() -> Result<Map<String, Value>> {
     heading("exporting a disk");
-    let text = printed(&mut Command::new(build_example("export")?))?;
+    let text = printed(&mut Command::new(super::build().example("export")?))?;
     serde_json::from_str(text.trim()).context("reading what was measured of an export")
 }

@@ -1,25 +1,26 @@
-//! What benchmarks in a lab have in common: release builds, as users have them, and a program that prints what it has measured.
+//! What benchmarks in a lab have in common: their build, and a program that prints what it has measured.
 
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::run::{cargo, show, target};
-use crate::steps::heading;
 use crate::{guests, setup, speed};
 
 /// Makes the guests, and builds all that runs in a lab.
 pub fn build() -> Result<()> {
     setup::run()?;
     guests::make()?;
-    heading("building");
-    show(cargo().args(["build", "--release", "--workspace", "--bins"]))?;
-    show(cargo().args(["build", "--release", "--package", "ev-ramtrack"]))
+    build_programs()
+}
+
+/// Builds the product, and all programs that measure it.
+pub fn build_programs() -> Result<()> {
+    super::build().programs(&["ev-checkpoints", "ev-failover", "ev-lab", "ev-moves", "ev-watched"]).map(drop)
 }
 
 /// A program of `tests/src/bin`, with deadlines that follow the speed of this machine.
 pub fn program(name: &str) -> Result<Command> {
-    let mut program = Command::new(target().join("release").join(name));
+    let mut program = Command::new(super::build().folder().join(name));
     program.env(ev_pace::SLOWNESS_VARIABLE, speed::slowness()?.to_string());
     Ok(program)
 }

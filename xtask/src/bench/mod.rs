@@ -14,8 +14,12 @@ mod servers;
 mod snapshot;
 mod watched;
 
+use std::sync::OnceLock;
+
 use anyhow::Result;
 use clap::{Subcommand, ValueEnum};
+
+use crate::programs::Build;
 
 /// What is measured.
 #[derive(Debug, Subcommand)]
@@ -125,7 +129,15 @@ fn median(mut values: Vec<f64>) -> f64 {
     if values.len() % 2 == 1 { values[middle] } else { f64::midpoint(values[middle - 1], values[middle]) }
 }
 
-pub fn run(bench: &Bench) -> Result<()> {
+/// The build that this process measures.
+static BUILD: OnceLock<Build> = OnceLock::new();
+
+fn build() -> Build {
+    BUILD.get().copied().unwrap_or(Build::Release)
+}
+
+pub fn run(bench: &Bench, build: Build) -> Result<()> {
+    BUILD.get_or_init(|| build);
     match bench {
         Bench::Failover { runs, output } => failover::run(*runs, *output),
         Bench::Move { runs, output } => moves::run(*runs, *output),

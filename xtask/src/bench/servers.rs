@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::ci::build_example;
 use crate::run;
 use crate::steps::heading;
 
@@ -67,7 +66,7 @@ impl MirrorDisk {
     /// Builds the program and makes the certificates.
     pub fn prepare(folder: &Path, socket: &Path, images: [&Path; 2], size_bytes: u64) -> Result<Self> {
         heading("building ours for release");
-        let program = build_example("mirror-disk")?;
+        let program = super::build().example("mirror-disk")?;
         let papers = folder.join("papers");
         run::quiet(Command::new(&program).arg("papers").arg(&papers))?;
         let images = images.map(Path::to_path_buf);

@@ -11,8 +11,6 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 
 use super::{Output, checkpoint, median, mirror};
-use crate::ci::build_example;
-use crate::run::{cargo, show, target};
 use crate::steps::heading;
 use crate::{guests, setup};
 
@@ -63,9 +61,8 @@ impl Row {
 pub fn run(rounds: u32, output: Output) -> Result<()> {
     setup::run()?;
     guests::make_small()?;
-    heading("building");
-    show(cargo().args(["build", "--release", "--workspace", "--bins"]))?;
-    build_example("pause")?;
+    super::lab::build_programs()?;
+    super::build().example("pause")?;
     heading("starting a pool that is watched now and then");
     let mut pool = Watched::start()?;
     let mut rows = Vec::new();
@@ -106,7 +103,7 @@ struct Watched {
 impl Watched {
     /// Starts a pool that nobody watches yet. The program must be built.
     fn start() -> Result<Self> {
-        let path = target().join("release/ev-watched");
+        let path = super::build().folder().join("ev-watched");
         let mut command = Command::new(&path);
         let mut program = command
             .stdin(Stdio::piped())

@@ -1,12 +1,10 @@
-//! An initramfs: files in the kernel's "newc" archive format (Documentation/driver-api/early-userspace/buffer-format.rst).
+//! An initramfs: folders, programs and devices in the kernel's "newc" archive format.
 
-/// What an entry is.
-#[derive(Debug, Clone, Copy)]
-enum Kind {
-    Folder,
-    Program,
-    CharacterDevice { major: u32, minor: u32 },
-}
+use std::io::Write;
+
+use cpio::newc::{Builder, ModeFileType, trailer};
+
+const IN_MEMORY: &str = "a write into memory does not fail";
 
 /// An archive in memory.
 #[derive(Debug, Default)]
@@ -17,82 +15,29 @@ pub struct Archive {
 
 impl Archive {
     pub fn folder(&mut self, name: &str) {
-        self.entry(name, Kind::Folder, &[]);
+        self.entry(Builder::new(name).mode(0o755).set_mode_file_type(ModeFileType::Directory), &[]);
     }
 
     /// A file that may be run.
     pub fn program(&mut self, name: &str, content: &[u8]) {
-        self.entry(name, Kind::Program, content);
+        self.entry(Builder::new(name).mode(0o755).set_mode_file_type(ModeFileType::Regular), content);
     }
 
     pub fn character_device(&mut self, name: &str, major: u32, minor: u32) {
-        self.entry(name, Kind::CharacterDevice { major, minor }, &[]);
+        let device = Builder::new(name).rdev_major(major).rdev_minor(minor);
+        self.entry(device.mode(0o600).set_mode_file_type(ModeFileType::Char), &[]);
     }
 
     /// The whole archive, with its trailer.
-    pub fn finish(mut self) -> Vec<u8> {
-        self.entry("TRAILER!!!", Kind::Program, &[]);
-        self.bytes
+    pub fn finish(self) -> Vec<u8> {
+        trailer(self.bytes).expect(IN_MEMORY)
     }
 
-    fn entry(&mut self, name: &str, kind: Kind, content: &[u8]) {
-        let (mode, major, minor) = match kind {
-            Kind::Folder => (0o040_755, 0, 0),
-            Kind::Program => (0o100_755, 0, 0),
-            Kind::CharacterDevice { major, minor } => (0o020_600, major, minor),
-        };
+    fn entry(&mut self, entry: Builder, content: &[u8]) {
         self.entries += 1;
-        // Inode, mode, user, group, links, time, size, device (2), special device (2), name's length, checksum (unused).
-        let fields: [usize; 13] = [
-            to_usize(self.entries),
-            mode,
-            0,
-            0,
-            1,
-            0,
-            content.len(),
-            0,
-            0,
-            to_usize(major),
-            to_usize(minor),
-            name.len() + 1,
-            0,
-        ];
-        self.bytes.extend_from_slice(b"070701");
-        for field in fields {
-            self.bytes.extend_from_slice(format!("{field:08X}").as_bytes());
-        }
-        self.bytes.extend_from_slice(name.as_bytes());
-        self.bytes.push(0);
-        self.pad();
-        self.bytes.extend_from_slice(content);
-        self.pad();
-    }
-
-    /// Name and content end at multiples of four.
-    fn pad(&mut self) {
-        self.bytes.resize(self.bytes.len().next_multiple_of(4), 0);
-    }
-}
-
-fn to_usize(number: u32) -> usize {
-    usize::try_from(number).expect("a 64-bit machine")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_archive_is_what_cpio_lists() {
-        let mut archive = Archive::default();
-        archive.folder("dev");
-        archive.program("init", b"#!x");
-        let bytes = archive.finish();
-        assert_eq!(bytes.len() % 4, 0);
-        assert_eq!(&bytes[..6], b"070701");
-        let text = String::from_utf8_lossy(&bytes);
-        assert!(text.contains("init\0"));
-        assert!(text.contains("TRAILER!!!\0"));
+        let size = u32::try_from(content.len()).expect("a file of an initramfs is smaller than 4 GiB");
+        let mut writer = entry.ino(self.entries).write(&mut self.bytes, size);
+        writer.write_all(content).expect(IN_MEMORY);
+        writer.finish().expect(IN_MEMORY);
     }
 }

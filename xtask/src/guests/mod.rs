@@ -27,6 +27,17 @@ pub fn folder() -> PathBuf {
 pub fn make() -> Result<()> {
     make_small()?;
     tiny::ensure_for_pc()?;
+    make_debian()
+}
+
+/// Makes the tiny guest alone.
+pub fn make_tiny() -> Result<()> {
+    fs::create_dir_all(folder())?;
+    tiny::ensure().map(drop)
+}
+
+/// Makes the guest with Debian and PostgreSQL alone.
+pub fn make_debian() -> Result<()> {
     let image = folder().join(format!("debian-{}.qcow2", debian::RECIPE_VERSION));
     if !image.exists() {
         debian::check_tools()?;

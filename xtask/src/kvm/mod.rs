@@ -17,8 +17,9 @@ use tempfile::TempDir;
 use self::compiler::BusyCompiler;
 use self::job::Job;
 use self::machine::Machine;
-use crate::ci::PROGRAMS;
-use crate::needs::{self, Test};
+use crate::junit::{self, Case};
+use crate::needs::{self, Need, Test};
+use crate::programs::PROGRAMS;
 use crate::run::{target, workspace};
 use crate::steps::{heading, readable};
 use crate::{setup, speed};
@@ -126,6 +127,8 @@ fn is_of_test(line: &str) -> bool {
 fn why_not_here() -> Option<&'static str> {
     if !Path::new("/dev/kvm").exists() {
         Some("this machine has no /dev/kvm")
+    } else if Need::Tracking.why_not().is_some() {
+        Some("this machine's kernel is too old for Level 3")
     } else if !speed::boots_under_kvm() {
         Some("this machine's KVM does not boot Linux")
     } else {
@@ -135,17 +138,22 @@ fn why_not_here() -> Option<&'static str> {
 
 /// Runs those of these tests that need KVM or VLANs, each although another one has failed.
 pub fn test(selected: &[Test]) -> Result<()> {
-    let tests: Vec<&Test> = selected.iter().filter(|test| needs::need_of(&test.name).is_some()).collect();
+    let tests: Vec<&Test> =
+        selected.iter().filter(|test| needs::need_of(&test.name).is_some_and(Need::is_for_kvm)).collect();
     ensure!(!tests.is_empty(), "none of the selected tests needs KVM or VLANs: run them without --kvm");
     let runner = Runner::new(&target().join("debug"))?;
     let job =
         |test: &&Test| runner.job(&test.name, &test.program, &test.folder, &["--exact", &test.name, "--nocapture"]);
     let jobs = tests.iter().map(job).collect::<Result<Vec<_>>>()?;
     heading(&format!("running {} tests under KVM; their logs are kept in {}", tests.len(), runner.logs.display()));
-    let mut failed = 0;
+    let mut cases = Vec::new();
     for (test, job) in tests.iter().zip(&jobs) {
-        failed += usize::from(!runner.test(&test.name, job)?);
+        let start = Instant::now();
+        let has_passed = runner.test(&test.name, job)?;
+        cases.push(Case { name: test.name.clone(), took: start.elapsed(), has_passed });
+        junit::keep("kvm", &junit::report("kvm", &cases))?;
     }
+    let failed = cases.iter().filter(|case| !case.has_passed).count();
     eprintln!("{} passed, {failed} failed", tests.len() - failed);
     ensure!(failed == 0, "{failed} tests failed under KVM");
     Ok(())

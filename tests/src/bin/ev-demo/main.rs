@@ -24,7 +24,7 @@ impl Story {
     }
 }
 
-/// `ev-demo ROUNDS [lose-a-row | kvm]`, `ev-demo stay` or `ev-demo pictures FOLDER`
+/// `ev-demo ROUNDS` shows Level 2. Other forms: `ev-demo ROUNDS [level-3 | kvm | lose-a-row]`, `ev-demo stay` or `ev-demo pictures FOLDER`
 fn main() -> ExitCode {
     let (first, second) = (std::env::args().nth(1), std::env::args().nth(2));
     let story = Story { start: Instant::now() };
@@ -41,14 +41,11 @@ fn main() -> ExitCode {
     }
     TestLab::remove_all_at_ctrl_c();
     let rounds = first.and_then(|text| text.parse().ok()).unwrap_or(2);
-    if second.as_deref() == Some("kvm") {
-        level3::tell(&story, rounds, Some("kvm"));
+    if let Some(part @ ("level-3" | "kvm")) = second.as_deref() {
+        level3::tell(&story, rounds, (part == "kvm").then_some("kvm"));
         return ExitCode::SUCCESS;
     }
     let lose_a_row = second.is_some_and(|word| word == "lose-a-row");
-    if !lose_a_row {
-        level3::tell(&story, rounds, None);
-    }
     story.tell(
         "Level 2: two new hosts and a quorum server, each in a network namespace of its own, and a client outside",
     );

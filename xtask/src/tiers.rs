@@ -1,8 +1,7 @@
-//! Chooses the tests that run for each change: one end-to-end scenario for each level and each kind of fault, and nearly all
-//! other tests.
+//! Says which tests each tier runs, as filters of cargo-nextest. [`crate::needs`] says which tests `--kvm` runs.
 //!
-//! `cargo xtask test --all` runs every scenario. Add a scenario only if its kind of fault is not in the list yet:
-//! the whole run must end within 90 minutes, even on a machine that is four times slower than usual.
+//! Each change runs one end-to-end scenario for each level and each kind of fault, and nearly all other tests. Add a scenario to that
+//! list only if its kind of fault is not in it yet: the run must end within 90 minutes on a machine that is four times slower than usual.
 
 /// What the scenario covers, and the name of its test below `tests/tests/scenarios/`.
 const EACH_CHANGE: [(&str, &str); 23] = [
@@ -55,9 +54,12 @@ const EACH_CHANGE: [(&str, &str); 23] = [
     ("strangers and rubbish on every port", "bad_input::rubbish_on_every_port_disturbs_nobody"),
 ];
 
-/// Selects the scenarios that need optimised programs, as users have them. They run only with `--all`. Some have as many VMs as the machine can
-/// bear, and measure what the product costs. One installs the packages.
-pub const OPTIMISED: &str = "test(/^(busy|packages)::/)";
+/// The crates whose tests only compute.
+pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"];
+
+/// Selects the scenarios that run only with `--long`. Some have as many VMs as the machine can bear, and measure what the product
+/// costs. Some install the packages, and some take twenty snapshots.
+const LONG: &str = "binary(scenarios) & test(/^(busy|packages)::|each_of_twenty_snapshots/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
 const SLOW_TESTS: [&str; 7] = [
@@ -70,11 +72,33 @@ const SLOW_TESTS: [&str; 7] = [
     "the_same_holds_in_100_000_schedules",
 ];
 
-/// Selects, as a filter of cargo-nextest, the scenarios of [`EACH_CHANGE`] and all other tests but [`SLOW_TESTS`].
-pub fn filter() -> String {
+/// The scenarios of [`EACH_CHANGE`], and all other tests but [`SLOW_TESTS`].
+pub fn each_change() -> String {
     let slow = SLOW_TESTS.map(|name| format!("test(/::{name}$/)")).join(" | ");
     let chosen = EACH_CHANGE.iter().map(|(_, name)| format!(" | test(={name})"));
     format!("(not (binary(scenarios) | {slow})){}", chosen.collect::<String>())
+}
+
+pub fn all() -> String {
+    format!("not ({LONG})")
+}
+
+pub fn long() -> String {
+    LONG.to_owned()
+}
+
+/// The tests of a tier that only compute.
+pub fn decisions(tier: &str) -> String {
+    format!("({tier}) & ({})", of_decisions())
+}
+
+/// The other tests of a tier.
+pub fn programs(tier: &str) -> String {
+    format!("({tier}) & not ({})", of_decisions())
+}
+
+fn of_decisions() -> String {
+    DECISIONS.map(|name| format!("package({name})")).join(" | ")
 }
 
 #[cfg(test)]

@@ -1,0 +1,93 @@
+//! Runs tests with cargo-nextest, keeps their times, and lists those that this machine can't run.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::junit;
+use crate::needs::{self, NotRun};
+use crate::run::{cargo, show, workspace};
+
+/// One run of cargo-nextest.
+#[derive(Debug)]
+pub struct Run {
+    /// A profile of `.config/nextest.toml`. The JUnit file gets its name.
+    profile: &'static str,
+    pub command: Command,
+    not_run: NotRun,
+}
+
+impl Run {
+    /// The tests that these arguments of cargo-nextest select. `slowness` is that of this machine: see [`crate::speed`].
+    pub fn of(profile: &'static str, arguments: &[String], slowness: f64) -> Result<Self> {
+        let arguments = in_workspace(arguments);
+        let not_run = NotRun::of(&needs::list(&selecting(&arguments))?);
+        let has_separator = arguments.iter().any(|text| text == "--");
+        let mut command = cargo();
+        command.args(["nextest", "run"]).args(&arguments).args((!has_separator).then_some("--")).args(not_run.skips());
+        command.env("NEXTEST_PROFILE", profile).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
+        Ok(Self { profile, command, not_run })
+    }
+
+    /// The tests that this filter of cargo-nextest selects.
+    pub fn filtered(profile: &'static str, filter: &str, slowness: f64) -> Result<Self> {
+        Self::of(profile, &["--filterset", filter].map(str::to_owned), slowness)
+    }
+
+    /// Runs the tests with their output on ours.
+    pub fn show(self) -> Result<()> {
+        self.by(show)
+    }
+
+    /// Runs the tests by `run`.
+    pub fn by(mut self, run: impl FnOnce(&mut Command) -> Result<()>) -> Result<()> {
+        let outcome = run(&mut self.command);
+        eprint!("{}", self.not_run.report());
+        let written = workspace().join("target/nextest").join(self.profile).join("junit.xml");
+        if written.exists() {
+            junit::keep(self.profile, &fs::read_to_string(&written)?)?;
+            fs::remove_file(&written).with_context(|| format!("removing {}", written.display()))?;
+        }
+        outcome
+    }
+}
+
+/// These arguments of cargo-nextest, for all packages unless they name one. Cargo ignores `-p` beside `--workspace`.
+pub fn in_workspace(arguments: &[String]) -> Vec<String> {
+    let names_package = arguments.iter().any(|text| text.starts_with("-p") || text.starts_with("--package"));
+    (!names_package).then(|| "--workspace".to_owned()).into_iter().chain(arguments.iter().cloned()).collect()
+}
+
+/// The arguments that select tests. `cargo nextest list` refuses the options that only say how to run them.
+fn selecting(arguments: &[String]) -> Vec<String> {
+    const WITH_VALUE: [&str; 7] = ["-E", "--filterset", "-p", "--package", "--test", "--bin", "--exclude"];
+    const ALONE: [&str; 3] = ["--workspace", "--lib", "--bins"];
+    let (mut kept, mut follows_other_option) = (Vec::new(), false);
+    let mut words = arguments.iter().cloned();
+    while let Some(word) = words.next() {
+        let option = word.split('=').next().unwrap_or_default();
+        let is_other_option = word.starts_with('-') && !WITH_VALUE.contains(&option) && !ALONE.contains(&option);
+        if WITH_VALUE.contains(&word.as_str()) {
+            kept.push(word);
+            kept.extend(words.next());
+        } else if !is_other_option && (word.starts_with('-') || !follows_other_option) {
+            // A word after an unknown option can be its value. Without that word, more tests are listed, never fewer.
+            kept.push(word);
+        }
+        follows_other_option = is_other_option;
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::selecting;
+
+    #[test]
+    fn options_that_only_say_how_to_run_tests_do_not_reach_the_listing() {
+        let kept = |line: &str| selecting(&line.split(' ').map(str::to_owned).collect::<Vec<_>>()).join(" ");
+        assert_eq!(kept("--workspace --no-fail-fast -E test(ram) -j 1"), "--workspace -E test(ram)");
+        assert_eq!(kept("--package=ev-vm takeover --no-capture"), "--package=ev-vm takeover");
+    }
+}
