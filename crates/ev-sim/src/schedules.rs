@@ -6,6 +6,9 @@
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+/// A share has at least this many schedules. With fewer, chance decides whether a rare event happens often enough.
+const SHARE_MIN: u64 = 1_000;
+
 /// A number of the environment.
 ///
 /// # Panics
@@ -21,7 +24,8 @@ fn number(variable: &str) -> Option<u64> {
 /// When `EVENKEEL_SCHEDULES` or `EVENKEEL_SCHEDULES_PERCENT` is set and is no number.
 #[must_use]
 pub fn schedules(count: u64) -> u64 {
-    number("EVENKEEL_SCHEDULES").unwrap_or_else(|| count * number("EVENKEEL_SCHEDULES_PERCENT").unwrap_or(100) / 100)
+    let share = count * number("EVENKEEL_SCHEDULES_PERCENT").unwrap_or(100) / 100;
+    number("EVENKEEL_SCHEDULES").unwrap_or(share.max(count.min(SHARE_MIN)))
 }
 
 /// The seed that was asked for alone, or `count` in a row.
