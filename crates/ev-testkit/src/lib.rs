@@ -49,26 +49,6 @@ pub fn qemu_10() -> PathBuf {
     root.expect("QEMU 10.0 is missing: run `cargo xtask setup`")
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_second_run_sees_the_mounts_of_the_script() {
-        if is_second_run() {
-            return assert!(Path::new("/mnt/made-by-the-script").exists());
-        }
-        run_again(Path::new("/"), "mount -t tmpfs none /mnt; touch /mnt/made-by-the-script; exec \"$@\"");
-        assert!(!Path::new("/mnt/made-by-the-script").exists());
-    }
-
-    #[test]
-    #[should_panic(expected = "did not run no_such_test")]
-    fn a_second_run_that_finds_no_test_is_a_failure() {
-        run_test("no_such_test", Path::new("/"), "exec \"$@\"");
-    }
-}
-
 /// Checks a page of the manual that is made from the program. With `EVENKEEL_WRITE_REFERENCE`, it writes the page instead.
 /// `text` is the part between the lines `<!-- begin: PART -->` and `<!-- end: PART -->` of `docs/<page>`.
 ///
@@ -105,4 +85,24 @@ pub fn table_of_settings(schema: &serde_json::Value, prefix: &str) -> String {
         table += &format!("| `{prefix}{name}` | {default} | {} |\n", meaning.replace('\n', " "));
     }
     table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_second_run_sees_the_mounts_of_the_script() {
+        if is_second_run() {
+            return assert!(Path::new("/mnt/made-by-the-script").exists());
+        }
+        run_again(Path::new("/"), "mount -t tmpfs none /mnt; touch /mnt/made-by-the-script; exec \"$@\"");
+        assert!(!Path::new("/mnt/made-by-the-script").exists());
+    }
+
+    #[test]
+    #[should_panic(expected = "did not run no_such_test")]
+    fn a_second_run_that_finds_no_test_is_a_failure() {
+        run_test("no_such_test", Path::new("/"), "exec \"$@\"");
+    }
 }
