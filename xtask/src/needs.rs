@@ -35,8 +35,28 @@ const WITH_VLANS: [&str; 4] = [
     "after_a_detour_an_uplink_stays_out_of_a_bridge_that_has_got_another_uplink_meanwhile",
 ];
 
-/// Parts of the names of the tests that each change must pass, and that track a guest's memory.
-const WITH_TRACKING: [&str; 0] = [];
+/// How the names of the tests begin that track a guest's memory. Of the scenarios, it has only those that each change must pass:
+/// `--all` refuses an older Linux.
+const WITH_TRACKING: [&str; 18] = [
+    "candidacy::a_host_without_the_tracking_library",
+    "candidacy::another_qemu",
+    "candidacy::level_3_is_offered",
+    "causes::protecting_two_vms",
+    "check::an_evd_without_the_tracking_library",
+    "checkpoint::a_",
+    "checkpoint::devices_",
+    "checkpoint::processors_",
+    "checkpoint::what_can_not",
+    "clock::an_emulated_guests_clock",
+    "ends::a_guest_that_was_continued",
+    "hardware::a_guest_moves",
+    "level3::a_",
+    "moves::a_move_is_refused",
+    "ram::a_guest_that_writes",
+    "ram::a_host_is_tried",
+    "ram::a_trial_guest",
+    "ram::no_page_",
+];
 /// The oldest Linux that tracks a guest's memory, as `ev check` says it.
 const LINUX_MIN: [u32; 3] = [6, 8, 10];
 
@@ -224,7 +244,12 @@ mod tests {
 
     #[test]
     fn the_name_of_a_test_tells_its_need() {
-        assert_eq!(NAMES.map(need_of), [Some(Need::KvmDevice), Some(Need::Vlans), Some(Need::Kvm), None]);
+        assert_eq!(
+            NAMES.map(need_of),
+            [Some(Need::KvmDevice), Some(Need::Vlans), Some(Need::Kvm), Some(Need::Tracking)]
+        );
+        assert_eq!(need_of("checkpoint::tests::a_unit_test"), None);
+        assert_eq!(need_of("console::a_page_is_shown"), Some(Need::Node));
         assert_eq!(need_of("kvm::job::tests::a_unit_test"), None);
     }
 }
