@@ -156,6 +156,9 @@ pub enum SuperblockError {
     BadValue,
 }
 
+/// No file is updated this often, so a higher sequence is damage. It could overflow, and the older slot would then count as the newer one.
+const SEQUENCE_MAX: u64 = u64::MAX / 2;
+
 impl Superblock {
     /// Writes the slot's page.
     pub fn encode(&self, page: &mut Page) {
@@ -227,7 +230,7 @@ impl Superblock {
                 kept_at_unix_s: record.kept_at_unix_s.get(),
             }),
         };
-        superblock.layout().ok_or(SuperblockError::BadValue)?;
+        superblock.layout().filter(|_| superblock.sequence <= SEQUENCE_MAX).ok_or(SuperblockError::BadValue)?;
         Ok(superblock)
     }
 
