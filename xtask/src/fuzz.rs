@@ -24,7 +24,7 @@ pub fn run(minutes: u64, only: &[String]) -> Result<()> {
         bail!("there is no fuzz target {unknown}: choose among {}", all.join(", "));
     }
     setup::install_missing(&["g++"])?;
-    setup::install_tool("cargo-fuzz", "cargo-fuzz@0.13")?;
+    setup::install_tool("cargo-fuzz", "cargo-fuzz@^0.13")?;
     step("building the fuzz targets", 400, || show(&mut cargo_fuzz("build")))?;
     let waiting = Mutex::new(all.into_iter().filter(|name| only.is_empty() || only.contains(name)));
     let parts = Parts::default();
@@ -61,7 +61,7 @@ fn search(name: &str, minutes: u64) -> Result<()> {
     fs::create_dir_all(&corpus)?;
     fs::create_dir_all(&found)?;
     let mut fuzz = cargo_fuzz("run");
-    fuzz.arg(name).arg(&corpus).arg("--").env("EVENKEEL_FUZZ_CORPUS", &corpus);
+    fuzz.arg(name).arg(&corpus).arg("--").env("EVENKEEL_FUZZ_CORPUS", &corpus).env("RUST_BACKTRACE", "0");
     fuzz.arg(format!("-max_total_time={}", minutes * 60)).arg(format!("-artifact_prefix={}/", found.display()));
     fuzz.args([format!("-max_len={INPUT_BYTES_MAX}"), format!("-timeout={INPUT_SECONDS_MAX}")]);
     let output = fuzz.output()?;
