@@ -10,7 +10,7 @@ use ev_api::vm::VmCreate;
 use ev_vm::spec::PID_FILE;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 
@@ -98,6 +98,10 @@ async fn an_open_console_ends_within_5_s_when_the_role_for_it_is_taken_away() {
 fn signal(host: &Host, signal: Signal) {
     let process = Pid::from_raw(host.process().try_into().unwrap()).unwrap();
     kill_process(process, signal).unwrap();
+    if signal == Signal::STOP {
+        // On a busy machine, other threads run on for a moment. They could accept a request, and then never answer it.
+        waitpid(Some(process), WaitOptions::UNTRACED).unwrap();
+    }
 }
 
 #[tokio::test]
