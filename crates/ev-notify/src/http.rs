@@ -1,12 +1,13 @@
 //! Sends one request by HTTP or HTTPS. The time and the part of the answer that is read are limited, and no redirect is followed.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ev_core::notify::Retry;
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Method, StatusCode, Uri, header};
-use reqwest::{Client, Proxy, RequestBuilder, Response, redirect};
+use reqwest::{Client, Proxy, RequestBuilder, Response, Url, redirect};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
@@ -17,6 +18,8 @@ use crate::causes::{advice_on_trust, in_one_line, with_causes};
 const URL_BYTES_MAX: usize = 2_000;
 /// How long a connection may take to be made. The addresses of a server share this time, so one that is silent does not use it up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// The library takes no address with a zone, such as `[fe80::1%eth0]`. It gets this name instead, and is told the address.
+const NAME_FOR_ZONE: &str = "link-local.invalid";
 /// How long the text of an answer may take after its status has arrived. The rest is not read.
 const TEXT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer that are read. The rest is not.
@@ -28,6 +31,8 @@ const SHOWN_MAX: usize = 200;
 pub struct Place {
     pub is_tls: bool,
     uri: Uri,
+    /// The URL as the library gets it.
+    url: Url,
     host: String,
     port: u16,
     proxy: Option<Box<Self>>,
@@ -94,7 +99,10 @@ impl Place {
             return Err(format!("this URL names no server: {url:?}"));
         }
         let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-        Ok(Self { is_tls, uri, host, port, proxy: None })
+        let without_zone =
+            if host.contains('%') { url.replacen(&format!("[{host}]"), NAME_FOR_ZONE, 1) } else { url.to_owned() };
+        let url = without_zone.parse().map_err(|error| format!("this is not a URL ({error}): {url:?}"))?;
+        Ok(Self { is_tls, uri, url, host, port, proxy: None })
     }
 
     /// Sends all requests through this proxy, if there is one.
@@ -106,6 +114,10 @@ impl Place {
         let proxy = Self::of(proxy).map_err(|why| format!("the proxy can't be used: {why}"))?;
         if proxy.is_tls || proxy.uri.port().is_none() || proxy.uri.path() != "/" {
             return Err("give the proxy as http://SERVER:PORT, for example http://proxy.example.org:3128".to_owned());
+        }
+        // Behind a proxy, the library can't check the certificate of an IPv6 address.
+        if self.host.contains('%') || (self.is_tls && self.host.contains(':')) {
+            return Err("this IPv6 address can't be reached through a proxy: give the server by its name".to_owned());
         }
         Ok(Self { proxy: Some(Box::new(proxy)), ..self })
     }
@@ -140,17 +152,28 @@ impl Place {
             .user_agent(concat!("Evenkeel/", env!("CARGO_PKG_VERSION")))
             .tls_backend_preconfigured(tls.map_err(|error| unusable(&error))??);
         if let Some(proxy) = &self.proxy {
-            client = client.proxy(Proxy::all(proxy.uri.to_string()).map_err(|error| unusable(&error))?);
+            client = client.proxy(Proxy::all(proxy.url.clone()).map_err(|error| unusable(&error))?);
         }
-        let request = client.build().map_err(|error| unusable(&error))?.request(method, self.uri.to_string());
-        Ok(request.header(header::CONNECTION, HeaderValue::from_static("close")))
+        // The library would count the time of a slow name server as time to connect.
+        let next = self.proxy.as_deref().unwrap_or(self);
+        if let Some(name) = next.url.domain() {
+            let addresses = tokio::net::lookup_host((next.host.as_str(), next.port)).await;
+            let addresses: Vec<SocketAddr> = addresses.map_err(|error| self.failure(&error, true))?.collect();
+            client = client.resolve_to_addrs(name, &addresses);
+        }
+        let request = client.build().map_err(|error| unusable(&error))?.request(method, self.url.clone());
+        let host = self.uri.authority().map_or("", |authority| authority.as_str());
+        Ok(request.header(header::HOST, host).header(header::CONNECTION, HeaderValue::from_static("close")))
     }
 
     async fn send(&self, request: RequestBuilder) -> Result<Answer, String> {
-        let mut response = request.send().await.map_err(|error| self.failure(&error.without_url()))?;
+        let response = request.send().await.map_err(reqwest::Error::without_url);
+        let mut response = response.map_err(|error| self.failure(&error, error.is_connect()))?;
         let mut text = beginning(&mut response).await;
-        // Many servers repeat it in an error, and for some services it is a secret.
-        if let Some(path) = self.uri.path_and_query().map(|path| path.as_str()).filter(|path| path.len() > 1) {
+        // Many servers repeat the path in an error, as it was sent or decoded. For some services it is a secret.
+        let sent = [Some(self.url.path()), self.url.query()].into_iter().flatten().collect::<Vec<_>>().join("?");
+        let given = self.uri.path_and_query().map_or("", |path| path.as_str());
+        for path in [&sent, given].into_iter().filter(|path| path.len() > 1) {
             text = text.replace(path, "(path)");
         }
         let redirect = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection());
@@ -159,14 +182,15 @@ impl Place {
     }
 
     /// Says why no answer came, and what to do.
-    fn failure(&self, error: &reqwest::Error) -> String {
+    fn failure(&self, error: &dyn std::error::Error, is_connecting: bool) -> String {
         // The outer errors only say that a request has failed.
-        let mut cause: &dyn std::error::Error = error;
+        let mut cause = error;
         while let Some(inner) = cause.source() {
             cause = inner;
         }
-        let (server, advice) = (format!("{}:{}", self.host, self.port), advice_on_trust(&cause.to_string()));
-        match self.proxy.as_ref().filter(|_| error.is_connect() && advice.is_empty()) {
+        let cause = cause.to_string();
+        let (server, advice) = (format!("{}:{}", self.host, self.port), advice_on_trust(&cause));
+        match self.proxy.as_ref().filter(|_| is_connecting && !cause.contains("certificate")) {
             Some(proxy) => format!(
                 "no connection to {server} through the proxy {}:{}: {cause}. The proxy must let this machine reach that server \
                  without a password",
@@ -242,6 +266,15 @@ mod tests {
         ] {
             let why = place(url).unwrap_err();
             assert!(why.contains(part), "{url}: {why}");
+        }
+    }
+
+    #[test]
+    fn an_ipv6_address_that_no_proxy_would_reach_is_refused() {
+        let through = |url| Place::of(url).and_then(|place| place.through(Some("http://proxy:3128"))).map(drop);
+        assert_eq!(through("http://[2001:db8::1]/hook"), Ok(()));
+        for url in ["https://[2001:db8::1]/hook", "http://[fe80::1%eth0]/hook"] {
+            assert!(through(url).is_err_and(|why| why.contains("by its name")), "{url}");
         }
     }
 

@@ -26,6 +26,8 @@ class Hook(http.server.BaseHTTPRequestHandler):
             return self.answer(500, "come back\nlater")
         if self.path == "/small" and kept["body"]["data"]["events"]:
             return self.answer(413, "too large")
+        if self.path.startswith("/echo/"):
+            return self.answer(404, f"nothing is at {self.path}")
         if self.path == "/busy":
             return self.answer(429, "", **{"retry-after": "120"})
         if self.path == "/closed":

@@ -1,5 +1,6 @@
 //! Webhooks and watch URLs reach a real HTTP or HTTPS server. It checks the signatures of webhooks with Python's own library.
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use ev_core::ids::MemberId;
 use ev_core::notify::Retry;
 use ev_core::pool::{AlertKind, Author, Event, EventKind, WatchUrl, Way, Webhook};
 use ev_notify::{Delivered, Means, Message, deliver};
+use rustix::thread::{UnshareFlags, unshare_unsafe};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -228,4 +230,61 @@ async fn a_webhook_is_reached_through_a_proxy_whose_refusal_is_named() {
         let why = through(&other, proxy).await.expect_err(part);
         assert!(why.contains(part) && !why.contains("secret"), "{part} is not in {why}");
     }
+}
+
+#[tokio::test]
+async fn a_proxy_is_not_blamed_for_the_certificate_of_the_server() {
+    let server = Server::start("https", 0);
+    let proxy = proxy_to(server.url.rsplit(':').next().unwrap());
+    let url = server.url.replace("localhost", "127.0.0.1");
+    let hook = Webhook { url, proxy: Some(proxy.url.clone()), ..server.hook("") };
+    let why = send(hook, SECRET, &events(1)).await.answer.unwrap_err();
+    assert!(why.contains("not valid for name") && !why.contains("proxy"), "{why}");
+}
+
+#[tokio::test]
+async fn a_path_that_the_server_repeats_is_hidden_although_it_was_sent_in_another_spelling() {
+    let server = Server::start("http", 0);
+    let why = send(server.hook("/echo/{secret}?a='b'"), SECRET, &events(1)).await.answer.unwrap_err();
+    assert!(why.contains("(path)") && !why.contains("secret"), "{why}");
+}
+
+/// Gives this thread, and all that it starts, a network and mounts of their own. Then runs the script.
+#[allow(unsafe_code)]
+fn isolate(script: &str) {
+    // SAFETY: no descriptor is unshared.
+    unsafe { unshare_unsafe(UnshareFlags::NEWNET | UnshareFlags::NEWNS) }.expect("root is needed");
+    let script = format!("mount --make-rprivate / && ip link set lo up && {script}");
+    assert!(Command::new("sh").args(["-c", &script]).status().unwrap().success());
+}
+
+#[tokio::test]
+async fn a_message_arrives_although_the_name_server_is_silent_for_long() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("resolv.conf"), "nameserver 127.0.0.1\noptions timeout:16 attempts:1\n").unwrap();
+    std::fs::write(folder.path().join("nsswitch.conf"), "hosts: dns files\n").unwrap();
+    isolate(&format!("cd {} && for name in *; do mount --bind $name /etc/$name; done", folder.path().display()));
+    let _silent = std::net::UdpSocket::bind("127.0.0.1:53").unwrap();
+    let (server, start) = (Server::start("http", 0), Instant::now());
+    send(server.hook("/hook"), SECRET, &events(1)).await.answer.unwrap();
+    assert!(start.elapsed() > Duration::from_secs(15), "the name server was not asked");
+}
+
+#[tokio::test]
+async fn a_server_is_reached_at_a_link_local_address() {
+    isolate("ip address add fe80::1/64 dev lo nodad");
+    let listener = std::net::TcpListener::bind("[::]:8080").unwrap();
+    let server = std::thread::spawn(move || {
+        let stream = listener.accept().unwrap().0;
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        (&stream).write_all(b"HTTP/1.1 204 No Content\r\n\r\n").unwrap();
+        head
+    });
+    let url = WatchUrl { url: "http://[fe80::1%lo]:8080/ping".to_owned(), authority: None, proxy: None };
+    let means = Means { secret: None, engine: Err("a watch URL needs none".to_owned()) };
+    let limit = ev_pace::deadline(Duration::from_secs(60));
+    deliver(&Way::WatchUrl(url), means, &Message::of("office", Vec::new()), limit).await.answer.unwrap();
+    let head = server.join().unwrap();
+    assert!(head[0] == "GET /ping HTTP/1.1" && head.contains(&"host: [fe80::1%lo]:8080".to_owned()), "{head:?}");
 }
