@@ -13,7 +13,7 @@ use crate::nextest::{self, Run};
 use crate::programs::{self, Build};
 use crate::run::{cargo, in_spare_time, show, target, together, workspace};
 use crate::steps::{self, Parts, heading};
-use crate::{console, dependencies, guests, junit, kvm, packaging, setup, speed, tidy, tiers};
+use crate::{changes, console, dependencies, guests, junit, kvm, packaging, setup, speed, tidy, tiers};
 
 /// Which tests run.
 #[derive(Debug, Clone, Copy)]
@@ -78,6 +78,7 @@ pub fn write_reference() -> Result<()> {
 
 /// Runs a tier, and keeps the times of its steps.
 fn with_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
+    junit::clear()?;
     let parts = Parts::default();
     let outcome = tier(&parts);
     junit::keep("steps", &junit::report("steps", &steps::finished()))?;
@@ -98,7 +99,7 @@ fn prepare(make_guests: fn() -> Result<()>) -> Result<f64> {
 /// `also` runs in the processors' spare time, after the simulations.
 fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Result<()> {
     let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::each_change()), slowness)?;
-    if !have_decisions_changed() {
+    if !changes::touch(workspace(), &tiers::DECISIONS.map(|name| format!("crates/{name}"))) {
         decisions.command.env("EVENKEEL_SCHEDULES_PERCENT", USUAL_SCHEDULES_PERCENT);
     }
     let programs = Run::filtered("programs", &tiers::programs(&tiers::each_change()), slowness)?;
@@ -110,13 +111,6 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
         },
     );
     Ok(())
-}
-
-/// Whether the last commit, or the work since then, has touched code that the simulations run. `true` if git can't tell.
-fn have_decisions_changed() -> bool {
-    let mut git = Command::new("git");
-    git.args(["diff", "--quiet", "HEAD~1", "--"]).args(tiers::DECISIONS.map(|name| format!("crates/{name}")));
-    !git.current_dir(workspace()).output().is_ok_and(|output| output.status.success())
 }
 
 fn all_but_long(parts: &Parts) -> Result<()> {

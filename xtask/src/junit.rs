@@ -21,6 +21,14 @@ pub fn folder() -> PathBuf {
     target().join("junit")
 }
 
+/// Removes the reports of earlier runs, so that no test seems to have passed that this run did not reach.
+pub fn clear() -> Result<()> {
+    if !folder().exists() {
+        return Ok(());
+    }
+    fs::remove_dir_all(folder()).with_context(|| format!("removing {}", folder().display()))
+}
+
 /// Keeps a report as `<name>.xml`.
 pub fn keep(name: &str, report: &str) -> Result<()> {
     let path = folder().join(format!("{name}.xml"));

@@ -1,6 +1,7 @@
 //! Everything a developer runs: `cargo xtask help`.
 
 mod bench;
+mod changes;
 mod ci;
 mod console;
 mod demo;
