@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use crate::needs::{self, Need};
 use crate::nextest::{self, Run};
 use crate::programs::{self, Build};
-use crate::run::{cargo, in_spare_time, show, target, together, workspace};
+use crate::run::{cargo, in_spare_time, show, together, workspace};
 use crate::steps::{self, Parts, heading};
 use crate::{changes, console, dependencies, guests, junit, kvm, packaging, setup, speed, tidy, tiers};
 
@@ -152,10 +152,10 @@ fn first_seed() -> Result<String> {
     Ok(std::env::var(FIRST_SEED).unwrap_or_else(|_| new.to_string()))
 }
 
-/// Cargo with a folder of its own for checks, so that the tests need not wait for its lock.
+/// A check uses the macros and build scripts that were built for the tests. It locks their folder, so it must start after the tests.
 fn checker(command: &str) -> Command {
     let mut cargo = cargo();
-    cargo.args([command, "--workspace", "--quiet", "--target-dir"]).arg(target().join("checks"));
+    cargo.args([command, "--workspace", "--quiet"]);
     cargo
 }
 

@@ -27,6 +27,8 @@ impl Run {
         let mut command = cargo();
         command.args(["nextest", "run"]).args(&arguments).args((!has_separator).then_some("--")).args(not_run.skips());
         command.env("NEXTEST_PROFILE", profile).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
+        // Otherwise tests build the tracking library, and wait for the lock that the lints hold.
+        command.env("EV_TEST_LIBRARY_IS_BUILT", "1");
         Ok(Self { profile, command, not_run })
     }
 

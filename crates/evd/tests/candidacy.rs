@@ -14,6 +14,9 @@ use crate::harness::{Host, eventually, is_code, patience, refusal, small_vm, tim
 
 /// The tracking library beside `evd`, as a build of everything leaves it.
 fn build_library() {
+    if std::env::var_os("EV_TEST_LIBRARY_IS_BUILT").is_some() {
+        return;
+    }
     let evd = Path::new(env!("CARGO_BIN_EXE_evd"));
     let target = evd.ancestors().nth(2).unwrap();
     let mut cargo = Command::new(env!("CARGO"));

@@ -28,6 +28,9 @@ pub fn library() -> PathBuf {
         return PathBuf::from(programs).join("libev_ramtrack.so");
     }
     BUILT.get_or_init(|| {
+        if std::env::var_os("EV_TEST_LIBRARY_IS_BUILT").is_some() {
+            return;
+        }
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--package", "ev-ramtrack", "--target-dir"]).arg(target());
         assert!(cargo.current_dir(env!("CARGO_MANIFEST_DIR")).status().unwrap().success());
