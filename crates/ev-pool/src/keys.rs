@@ -49,7 +49,9 @@ pub(crate) async fn follow(node: WeakNode) {
         let Some(node) = node.upgrade() else { return };
         node.accept_known_members();
         let is_unknown = node.has_unknown_key();
-        let cant_lead = is_unknown && node.shared.state.borrow().signed_entries.needed;
+        // A quorum server signs nothing. If it could not lead, no host would get the entries that only it has.
+        let signs = node.shared.me.role == Role::Host && node.shared.state.borrow().signed_entries.needed;
+        let cant_lead = is_unknown && signs;
         node.shared.cant_lead.store(cant_lead, Ordering::Relaxed);
         if is_unknown {
             let (id, key) = (node.shared.me.member, node.shared.identity.key_hash());

@@ -178,7 +178,7 @@ pub(crate) struct Shared {
     pub histories: Histories,
     /// When a leader was last heard, or a vote given.
     heard: Mutex<Instant>,
-    /// The pool does not know this member's key yet, so nobody would carry out what it signs.
+    /// The pool does not know this host's key yet, so nobody would carry out what it signs.
     pub cant_lead: AtomicBool,
     /// A quorum server that leads and wants a host to take over.
     pub standing_down: AtomicBool,

@@ -148,7 +148,20 @@ async fn a_quorum_server_votes_and_is_never_master() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn entries_that_only_the_dead_master_and_the_quorum_server_had_are_not_lost() {
-    let mut pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    the_master_dies_while_the_other_host_lags(TestPool::of(&[HOST, HOST, QUORUM]).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quorum_server_hands_entries_over_although_the_pool_does_not_know_its_key_yet() {
+    let pool = TestPool::without_key_of(3, &[HOST, HOST, QUORUM]).await;
+    wait_until("signatures are needed", || pool.node(3).state().borrow().signed_entries.needed).await;
+    // The quorum server looks at its key again after its attempt to tell it, which lasts 5 s.
+    tokio::time::sleep(ev_pace::deadline(Duration::from_secs(6))).await;
+    assert_eq!(pool.node(3).state().borrow().key_of(MemberId(3)), None);
+    the_master_dies_while_the_other_host_lags(pool).await;
+}
+
+async fn the_master_dies_while_the_other_host_lags(mut pool: TestPool) {
     let (master, node) = pool.master().await;
     let other = 3 - master;
     pool.cut(other, master);

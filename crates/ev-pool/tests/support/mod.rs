@@ -39,6 +39,8 @@ pub struct TestPool {
     pub authority: PoolAuthority,
     pub members: BTreeMap<u64, TestMember>,
     pub cuts: Cuts,
+    /// The member whose commands never reach a pool master.
+    unheard: Option<u64>,
     /// The feature level of the programs that are started from now on.
     pub supports: FeatureLevel,
     pub times: RaftTimes,
@@ -56,13 +58,15 @@ pub struct TestMember {
 struct Lossy {
     node: PoolNode,
     cuts: Cuts,
+    unheard: Option<u64>,
 }
 
 impl PeerHandler for Lossy {
     fn call(&self, from: Peer, request: PeerRequest) -> BoxFuture<'_, PeerResponse> {
         Box::pin(async move {
             let me = self.node.me().member.0;
-            if self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
+            let is_unheard = self.unheard == Some(from.member.0) && matches!(request, PeerRequest::Command { .. });
+            if is_unheard || self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
                 std::future::pending::<()>().await;
             }
             let answer = self.node.answer(from, request).await;
@@ -89,7 +93,7 @@ impl TestPool {
         let authority = create_authority(id).unwrap();
         let (members, cuts, supports) = (BTreeMap::new(), Cuts::default(), FeatureLevel::SUPPORTED);
         let times = RaftTimes::default();
-        Self { id, authority, members, cuts, supports, times, folder: TempDir::new().unwrap() }
+        Self { id, authority, members, cuts, unheard: None, supports, times, folder: TempDir::new().unwrap() }
     }
 
     /// One member that leads a pool whose state names it.
@@ -133,6 +137,11 @@ impl TestPool {
     pub async fn with_fast_pulses(roles: &[Role]) -> Self {
         let times = RaftTimes { pulse: ev_pace::deadline(Duration::from_millis(300)), ..RaftTimes::default() };
         Self { times, ..Self::new() }.with_members(roles).await
+    }
+
+    /// The same, with a member that can't tell the pool its key.
+    pub async fn without_key_of(member: u64, roles: &[Role]) -> Self {
+        Self { unheard: Some(member), ..Self::new() }.with_members(roles).await
     }
 
     async fn with_members(self, roles: &[Role]) -> Self {
@@ -215,7 +224,7 @@ impl TestPool {
         let (identity, times, supports) = (Arc::clone(&one.identity), self.times, self.supports);
         let config = PoolNodeConfig { dir, identity, times, supports, was_member };
         let node = PoolNode::start(config).await.unwrap();
-        let handler = Arc::new(Lossy { node: node.clone(), cuts: Arc::clone(&self.cuts) });
+        let handler = Arc::new(Lossy { node: node.clone(), cuts: Arc::clone(&self.cuts), unheard: self.unheard });
         let server = PeerServer::start(listener, one.identity.server_config(), handler).unwrap();
         one.running = Some((node, server));
     }
