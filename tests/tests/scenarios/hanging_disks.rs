@@ -36,9 +36,10 @@ impl Standstill {
     }
 }
 
-/// A client of the guest that writes and flushes from now on.
+/// A client of the guest that writes and flushes from now on. It keeps its connection: an attempt to connect during a takeover
+/// would add the client's own timeout to the wait.
 fn load(lab: &TestLab, before: &LoadReport) -> Load {
-    let load = Load::start(lab, before.acknowledged, || TinyGuest::connect(TinyImage::ADDRESS));
+    let load = Load::start(lab, before.acknowledged, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
     load.wait_for_more(10, LIMIT);
     load
 }
@@ -57,6 +58,7 @@ fn hang(lab: &TestLab, host: &str, before: &LoadReport, whole_again: impl FnOnce
     after.wait_for_more(10, LIMIT);
     let seen = [during, after.stop()];
     println!("the disk of {host} hung: {seen:?}");
+    assert!(seen.iter().all(|report| report.reconnects == 0), "the client lost its connection");
     seen
 }
 
