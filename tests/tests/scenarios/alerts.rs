@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ev_api::event::EventView;
@@ -147,11 +147,14 @@ fn of_nine_thousand_changes_none_is_missing_after_receiver_master_and_disk_have_
     add_webhook(&lab, &pool, "info");
     let events = |host| pool.json::<Vec<EventView>>(host, &["event-list"]);
     let first = events("h1").last().expect("there are some").number;
-    let (done, is_over) = (AtomicU32::new(0), AtomicBool::new(false));
+    let done = AtomicU32::new(0);
+    let is_over = || done.load(Ordering::Relaxed) >= CHANGES;
     std::thread::scope(|scope| {
+        // The threads must end after a failure, too.
+        let _end = scopeguard::guard((), |()| done.store(CHANGES, Ordering::Relaxed));
         // The disk with the pool's state on h2 answers for a third of the time.
         let slow = scope.spawn(|| {
-            while !is_over.load(Ordering::Relaxed) {
+            while !is_over() {
                 lab.hang_disk("h2", DiskKind::System).expect("it hangs");
                 std::thread::sleep(Duration::from_millis(200));
                 lab.answer_disk("h2", DiskKind::System).expect("it answers");
@@ -166,7 +169,6 @@ fn of_nine_thousand_changes_none_is_missing_after_receiver_master_and_disk_have_
         });
         lab.kill("h1").expect("it runs");
         writers.into_iter().for_each(|writer| writer.join().expect("it ends"));
-        is_over.store(true, Ordering::Relaxed);
         slow.join().expect("it ends");
     });
 
