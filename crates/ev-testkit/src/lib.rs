@@ -27,7 +27,8 @@ pub fn run_again(folder: &Path, script: &str) {
 fn run_test(name: &str, folder: &Path, script: &str) {
     let program = std::env::current_exe().expect("a running program has a path");
     let mut command = Command::new("unshare");
-    command.args(["--mount", "--propagation", "private", "sh", "-e", "-c", script, "sh"]).arg(program);
+    // A private copy of the mounts would keep the disks of other tests' labs in use.
+    command.args(["--mount", "--propagation", "slave", "sh", "-e", "-c", script, "sh"]).arg(program);
     command.args(["--exact", name, "--nocapture"]).env(SECOND_RUN, "1").current_dir(folder);
     let output = command.output().expect("unshare is installed");
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);

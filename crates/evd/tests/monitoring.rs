@@ -80,7 +80,7 @@ fn as_a_service(folder: &Path) -> std::path::PathBuf {
     let (program, evd) = (folder.join("evd"), env!("CARGO_BIN_EXE_evd"));
     let script = format!(
         "#!/bin/sh\n\
-         exec unshare --mount sh -ec '\n\
+         exec unshare --mount --propagation slave sh -ec '\n\
          mount -t tmpfs none /run\n\
          mkdir /run/systemd\n\
          ln -s {} /run/systemd/journal\n\

@@ -57,7 +57,7 @@ fn xfs_keeps_the_state_before_a_copy_by_reflink() {
     );
     let test = std::env::current_exe().unwrap();
     let output = Command::new("unshare")
-        .args(["--mount", "--propagation", "private", "sh", "-c", &script])
+        .args(["--mount", "--propagation", "slave", "sh", "-c", &script])
         .arg(test)
         .current_dir(folder.path())
         .output()
