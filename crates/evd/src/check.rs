@@ -26,6 +26,9 @@ use crate::uplinks::manager;
 const UNIFY_CONTROL_GROUPS: &str = "echo 'GRUB_CMDLINE_LINUX=\"$GRUB_CMDLINE_LINUX systemd.unified_cgroup_hierarchy=1\"' > \
                                     /etc/default/grub.d/evenkeel.cfg && update-grub";
 
+/// Only the package has this file.
+const EXAMPLE: &str = "/usr/share/doc/evenkeel/examples/evd.toml";
+
 /// `cargo install` installs programs only. Both commands work in a checkout of the source.
 const INSTALL_LIBRARY: &str =
     "cargo build --release --package ev-ramtrack && install -D -t /usr/lib/evenkeel target/release/libev_ramtrack.so";
@@ -44,7 +47,7 @@ pub fn run(config: &Path) -> anyhow::Result<()> {
 
 async fn look(path: &Path) -> Vec<Finding> {
     let loaded = Config::load(path);
-    let configuration = configuration(path, loaded.as_ref().err());
+    let configuration = configuration(path, loaded.as_ref().err(), Path::new(EXAMPLE));
     // If `evd.toml` can't be used, the other checks use the default settings.
     let config = loaded.unwrap_or_else(|_| Config::with_defaults(Ipv4Addr::UNSPECIFIED.into()));
     let mut findings = vec![configuration];
@@ -72,11 +75,11 @@ fn finding(check: &str, result: CheckResult, text: impl Into<String>, repair: Op
     Finding { check: check.to_owned(), result, text: text.into(), repair: repair.map(str::to_owned) }
 }
 
-fn configuration(path: &Path, error: Option<&ConfigError>) -> Finding {
+fn configuration(path: &Path, error: Option<&ConfigError>, example: &Path) -> Finding {
     let check = "configuration";
     let Some(error) = error else { return finding(check, CheckResult::Ok, path.display().to_string(), None) };
-    let example = "cp /usr/share/doc/evenkeel/examples/evd.toml /etc/evenkeel/";
-    finding(check, CheckResult::Failed, error.to_string(), (!path.exists()).then_some(example))
+    let copy = format!("cp {} /etc/evenkeel/", example.display());
+    finding(check, CheckResult::Failed, error.to_string(), (!path.exists() && example.exists()).then_some(&copy))
 }
 
 /// `release` is what `uname -r` prints. `signature` and `system` are the texts of `/proc/version_signature` and `/etc/os-release`.
@@ -290,6 +293,16 @@ fn room(state: &Path) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_example_of_the_configuration_is_offered_only_if_it_is_installed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, example) = (folder.path().join("evd.toml"), folder.path().join("example.toml"));
+        let repair = || configuration(&path, Config::load(&path).err().as_ref(), &example).repair;
+        assert_eq!(repair(), None);
+        std::fs::write(&example, "").unwrap();
+        assert_eq!(repair(), Some(format!("cp {} /etc/evenkeel/", example.display())));
+    }
 
     #[test]
     fn the_kernel_of_debian_12_can_only_restart_vms_on_the_other_host() {
