@@ -9,8 +9,17 @@ use crate::steps::step;
 use crate::{console, net_snmp, packages, prometheus, second_qemu, typescript};
 
 /// Packages for a lab with the tiny guest.
-const OF_LAB: [&str; 8] =
-    ["busybox-static", "e2fsprogs", "iproute2", "kmod", "nftables", "qemu-system-x86", "qemu-utils", "seabios"];
+const OF_LAB: [&str; 9] = [
+    "busybox-static",
+    "e2fsprogs",
+    "iproute2",
+    "kmod",
+    "nftables",
+    "qemu-system-x86",
+    "qemu-utils",
+    "seabios",
+    "xfsprogs",
+];
 /// Packages with which the other guests are made and checked.
 const OF_GUESTS: [&str; 10] = [
     "cpio",
@@ -25,7 +34,7 @@ const OF_GUESTS: [&str; 10] = [
     "zstd",
 ];
 /// Packages that only tests and benchmarks use.
-const OF_TESTS: [&str; 11] = [
+const OF_TESTS: [&str; 10] = [
     "chromium",
     "curl",
     "fio",
@@ -36,7 +45,6 @@ const OF_TESTS: [&str; 11] = [
     "systemd",
     "tcpdump",
     "tinyproxy-bin",
-    "xfsprogs",
 ];
 /// The release of the test runner that is built if none is installed.
 const NEXTEST: &str = "cargo-nextest@0.9.143";
