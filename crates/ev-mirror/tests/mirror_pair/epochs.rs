@@ -89,7 +89,6 @@ fn a_lost_link_holds_up_nobody_and_the_standby_is_brought_back_by_copy() {
     pair.generation = pair.generation.next();
     pair.commit();
     pair.a.disk().end_ahead().unwrap();
-    pair.connect();
     pair.until_good(&[A, B]);
     pair.until_report("both in step", |report| report.partner == Some(ReplicaState::Online));
     client.write(7 * MIB, &pattern(4, 4096));
