@@ -104,9 +104,9 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
     }
     let programs = Run::filtered("programs", &tiers::programs(&tiers::each_change()), slowness)?;
     together(
-        || parts.run("running the tests of programs, and one scenario for each kind of fault", 480, || programs.show()),
+        || parts.run("running the tests of programs, and one scenario for each kind of fault", 540, || programs.show()),
         || {
-            parts.run("running the tests of decisions, and simulations", 240, || decisions.by(in_spare_time));
+            parts.run("running the tests of decisions, and simulations", 150, || decisions.by(in_spare_time));
             also();
         },
     );
@@ -120,10 +120,10 @@ fn all_but_long(parts: &Parts) -> Result<()> {
     decisions.command.env(FIRST_SEED, &first_seed);
     let programs = Run::filtered("programs", &tiers::programs(&tiers::all()), slowness)?;
     together(
-        || parts.run("running the tests of programs, and all ordinary scenarios", 4_200, || programs.show()),
+        || parts.run("running the tests of programs, and all ordinary scenarios", 4_400, || programs.show()),
         || {
             let name = format!("running the tests of decisions, and simulations with {FIRST_SEED}={first_seed}");
-            parts.run(&name, 900, || decisions.by(in_spare_time));
+            parts.run(&name, 780, || decisions.by(in_spare_time));
             parts.run("building the code's documentation", 400, document);
         },
     );

@@ -57,7 +57,7 @@ fn install_tools() -> Result<PathBuf> {
 /// Checks, tests and builds the console.
 pub fn build() -> Result<()> {
     let folder = install_tools()?;
-    step("building the console", 15, || {
+    step("building the console", 30, || {
         let mut build = Command::new("npm");
         build.args(["run", "--silent", "build"]).current_dir(&folder);
         // Benchmarks build it too, and what they print must be the result alone.

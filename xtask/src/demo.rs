@@ -64,7 +64,7 @@ pub fn run(rounds: u32, lose_a_row: bool) -> Result<()> {
     setup::for_guests()?;
     guests::make_debian()?;
     let mut demo = demo(&programs)?;
-    step("Level 2: hosts die under a database and its client", 190, || {
+    step("Level 2: hosts die under a database and its client", 90, || {
         show(demo.arg(&rounds).args(lose_a_row.then_some("lose-a-row")))
     })
 }

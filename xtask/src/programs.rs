@@ -40,7 +40,7 @@ impl Build {
     /// Builds the programs of the product, and these programs that run them in a lab. Returns their folder.
     pub fn programs(self, runners: &[&str]) -> Result<PathBuf> {
         let (name, usual_s) = match self {
-            Self::Shared => ("building the programs", 240),
+            Self::Shared => ("building the programs", 180),
             Self::Release => ("building the programs, optimised", 600),
         };
         console::make_folder()?;

@@ -93,7 +93,7 @@ pub fn install_tool(program: &str, release: &str) -> Result<()> {
     if Command::new(program).arg("--version").output().is_ok() {
         return Ok(());
     }
-    step(&format!("building {release}"), 240, || {
+    step(&format!("building {release}"), 180, || {
         let mut install = cargo();
         install.args(["install", "--locked", "--debug", release]).env("CARGO_PROFILE_DEV_DEBUG", "false");
         // In the checkout's build folder, it would wait for the lock of another build.
