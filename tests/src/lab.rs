@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ev_failpoint::{Failpoint, Step};
@@ -28,6 +29,9 @@ const LOG_LINES_MAX: usize = 80;
 /// Longest wait for a report of the switch. Another program passes on these reports, and may have to wait for a
 /// processor.
 const SWITCH_REPORT_LIMIT: Duration = Duration::from_secs(10);
+
+/// Held while a lab is removed. Ctrl+C can make a thread panic and drop its lab, and two removals would stop each other.
+static REMOVING: Mutex<()> = Mutex::new(());
 
 /// A lab that is removed when it goes out of scope.
 #[derive(Debug)]
@@ -87,6 +91,7 @@ impl TestLab {
                     std::thread::park()
                 }
             }));
+            let _removing = REMOVING.lock().unwrap_or_else(PoisonError::into_inner);
             let is_own = |dir: &PathBuf| {
                 dir.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&Self::name_prefix()))
             };
@@ -309,6 +314,7 @@ impl Deref for TestLab {
 
 impl Drop for TestLab {
     fn drop(&mut self) {
+        let _removing = REMOVING.lock().unwrap_or_else(PoisonError::into_inner);
         if std::thread::panicking() {
             eprintln!("{}{}", self.logs(), forensics::describe(self));
         }
