@@ -5,7 +5,7 @@ use std::time::Duration;
 use ev_tests::{Stream, System, TinyImage};
 use serde_json::{Map, Value, json};
 
-use super::idle::Vm;
+use super::vm::Vm;
 
 /// Kills the active host so many times, each time after its standby is back.
 pub fn measure(vm: &Vm<'_>, system: &System<'_>, kills: usize) -> Map<String, Value> {

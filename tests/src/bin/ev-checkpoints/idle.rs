@@ -1,11 +1,11 @@
 //! A guest that does nothing: what a client waits longer, and what both hosts' processors do for it.
 
-use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use ev_tests::{Pool, Stream, StreamReport, System, TestLab, TinyImage, processor_s};
+use ev_tests::{Pool, Stream, StreamReport, System, TestLab, TinyImage};
 use serde_json::{Map, Value, json};
 
+use super::vm::Vm;
 use super::{MEASURED, MEMORY_MIB, SETTLING, deaths};
 
 /// Latency, processor time, and then the deaths of its hosts.
@@ -14,10 +14,10 @@ pub fn measure(lab: &TestLab, pool: Pool<'_>, kills: usize) -> Map<String, Value
     let system = System::unprotected(lab, pool, "tiny", &arguments);
     system.boot_id();
     let vm = Vm { lab, uuid: system.uuid() };
-    let (alone, alone_share) = (latency(lab), vm.processor_share());
+    let (alone, alone_share) = (latency(lab), processor_share(&vm));
     pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
     system.protected("h1");
-    let (protected, share) = (latency(lab), vm.processor_share());
+    let (protected, share) = (latency(lab), processor_share(&vm));
     eprintln!(
         "latency {:?} and {:?} (median), processors {alone_share:?} and {share:?} %",
         alone.latency(50),
@@ -42,44 +42,11 @@ fn latency(lab: &TestLab) -> StreamReport {
     stream.stop()
 }
 
-/// Where the VM is on each host.
-pub struct Vm<'a> {
-    pub lab: &'a TestLab,
-    pub uuid: String,
-}
-
-impl Vm<'_> {
-    /// Percent of a core that its programs take while nobody talks to it, on `h1` (active) and `h2`.
-    fn processor_share(&self) -> [f64; 2] {
-        std::thread::sleep(SETTLING);
-        let folders = ["h1", "h2"].map(|host| {
-            let node = self.lab.plan().node(host).expect("a host of the lab");
-            self.lab.plan().run_dir(node).join("vms").join(&self.uuid)
-        });
-        let (before, start) = (folders.each_ref().map(|folder| taken_s(folder)), Instant::now());
-        std::thread::sleep(MEASURED);
-        let seconds = start.elapsed().as_secs_f64();
-        let after = folders.each_ref().map(|folder| taken_s(folder));
-        [after[0] - before[0], after[1] - before[1]].map(|taken_s| taken_s / seconds * 100.0)
-    }
-
-    /// The newest takeover that the AM's log on that host has: `running: 10.962969ms`.
-    pub fn takeover(&self, host: &str) -> Option<Duration> {
-        let node = self.lab.plan().node(host).expect("a host of the lab");
-        let log = self.lab.plan().state_dir(node).join("logs").join(format!("{}.log", self.uuid));
-        let text = std::fs::read_to_string(log).ok()?;
-        let line = text.lines().rev().find(|line| line.contains("went on from its memory"))?;
-        let time = line.split_once("running: ")?.1.split(' ').next()?;
-        let (number, factor) = match time.strip_suffix("ms") {
-            Some(number) => (number, 1e-3),
-            None => (time.strip_suffix('s')?, 1.0),
-        };
-        Some(Duration::from_secs_f64(number.parse::<f64>().ok()? * factor))
-    }
-}
-
-/// Seconds of a processor that the VM's AM and QEMU have taken on one host.
-fn taken_s(folder: &Path) -> f64 {
-    let of = |name: &&str| processor_s(std::fs::read_to_string(folder.join(name)).ok()?.trim().parse().ok()?);
-    ["am.pid", "qemu.pid"].iter().filter_map(of).sum()
+/// Percent of a core that the VM's programs take while nobody talks to it, on `h1` (active) and `h2`.
+fn processor_share(vm: &Vm<'_>) -> [f64; 2] {
+    std::thread::sleep(SETTLING);
+    let (before, start) = (vm.processor_s(), Instant::now());
+    std::thread::sleep(MEASURED);
+    let (after, seconds) = (vm.processor_s(), start.elapsed().as_secs_f64());
+    [after[0] - before[0], after[1] - before[1]].map(|taken_s| taken_s / seconds * 100.0)
 }

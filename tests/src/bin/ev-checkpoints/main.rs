@@ -5,6 +5,7 @@
 
 mod deaths;
 mod idle;
+mod vm;
 mod work;
 
 use std::time::Duration;
@@ -27,8 +28,8 @@ fn main() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);
     let mut measured = Map::new();
-    for (name, ratio) in work::ratios(&lab, pool, wanted) {
-        measured.insert(name.to_owned(), ratio.into());
+    for (name, figure) in work::figures(&lab, pool, wanted) {
+        measured.insert(name.to_owned(), figure.into());
     }
     if wanted("idle") {
         measured.extend(idle::measure(&lab, pool, kills));

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use ev_tests::{DebianGuest, Pool, Postgres, System, TestLab, TinyGuest, TinyImage, eventually, in_client};
 
+use super::vm::Vm;
 use super::{MEASURED, MEMORY_MIB, SETTLING};
 
 /// How much both processors write and verify in turn: little enough for a processor's cache, and 400 MB/s of other pages.
@@ -18,45 +19,73 @@ const PGBENCH_CLIENTS: &str = "64";
 /// Connecting so many clients to an emulated guest takes seconds of it.
 const PGBENCH_TIME: Duration = Duration::from_secs(25);
 
-/// Name and ratio of each kind of work.
-pub fn ratios(lab: &TestLab, pool: Pool<'_>, wanted: impl Fn(&str) -> bool) -> Vec<(&'static str, f64)> {
+/// What a guest's work costs at Level 3.
+struct Cost {
+    /// Its speed, as a ratio to its speed without protection.
+    ratio: f64,
+    /// Processor time for each piece of work: without protection, and at Level 3 on the active host and on the standby.
+    processor_ms: [f64; 3],
+    /// What the active host's AM takes more, as a ratio to the guest's memory.
+    extra_memory_ratio: f64,
+}
+
+/// Name and value of each figure.
+pub fn figures(lab: &TestLab, pool: Pool<'_>, wanted: impl Fn(&str) -> bool) -> Vec<(&'static str, f64)> {
     let tiny = TinyImage::find();
-    let mut ratios = Vec::new();
+    let mut figures = Vec::new();
     let busy = [("ratio_cpu", "cpu", PROCESSOR_BOUND), ("ratio_dirty", "dirty", DIRTYING)];
     for (name, vm, parameters) in busy.into_iter().filter(|(_, vm, _)| wanted(vm)) {
         let arguments = tiny.create_measured_arguments(vm, MEMORY_MIB, parameters);
         let system = System::unprotected(lab, pool, vm, &arguments);
-        ratios.push((name, ratio(&system, name, || pages_per_s(lab))));
+        figures.push((name, cost(lab, &system, name, || pages_per_s(lab)).ratio));
     }
     if wanted("pgbench") {
-        ratios.push(("ratio_pgbench", pgbench_ratio(lab, pool)));
+        let Cost { ratio, processor_ms: [alone, active, standby], extra_memory_ratio } = pgbench_cost(lab, pool);
+        figures.extend([
+            ("ratio_pgbench", ratio),
+            ("transaction_unprotected_processor_ms", alone),
+            ("transaction_active_processor_ms", active),
+            ("transaction_standby_processor_ms", standby),
+            ("active_extra_memory_ratio", extra_memory_ratio),
+        ]);
     }
-    ratios
+    figures
 }
 
-fn pgbench_ratio(lab: &TestLab, pool: Pool<'_>) -> f64 {
+fn pgbench_cost(lab: &TestLab, pool: Pool<'_>) -> Cost {
     let mut arguments = DebianGuest::find().import_arguments_with("db01", MEMORY_MIB);
     arguments.extend(["--vcpus", "2"].map(str::to_owned));
     let system = System::unprotected(lab, pool, "db01", &arguments);
     in_client(lab, || eventually("the database", LIMIT, Postgres::connect));
     pgbench(lab, &["--initialize", "--scale", PGBENCH_SCALE]);
-    ratio(&system, "ratio_pgbench", || transactions_per_s(lab))
+    cost(lab, &system, "ratio_pgbench", || transactions_per_s(lab))
 }
 
 /// Without protection it is measured before and after: the host itself is not equally fast at all times. The guest ends after that.
-fn ratio(system: &System<'_>, name: &str, work: impl Fn() -> f64) -> f64 {
-    let before = work();
+fn cost(lab: &TestLab, system: &System<'_>, name: &str, work: impl Fn() -> f64) -> Cost {
+    let vm = Vm { lab, uuid: system.uuid() };
+    let with_processors = || {
+        let (before, start) = (vm.processor_s(), Instant::now());
+        let rate = work();
+        let (after, pieces) = (vm.processor_s(), rate * start.elapsed().as_secs_f64());
+        (rate, [0, 1].map(|host| (after[host] - before[host]) * 1_000.0 / pieces))
+    };
+    let ((before, [alone_ms, _]), alone_mib) = (with_processors(), vm.manager_mib());
     system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
     system.protected("h1");
     std::thread::sleep(SETTLING);
-    let protected = work();
+    let ((protected, [active_ms, standby_ms]), protected_mib) = (with_processors(), vm.manager_mib());
     system.pool.ok("h1", &["vm-unprotect", system.vm, "--wait"]);
     std::thread::sleep(SETTLING);
     let after = work();
     eprintln!("{name}: {before:.1} and {after:.1} a second without protection, {protected:.1} at Level 3");
     system.pool.ok("h1", &["vm-force-off", system.vm]);
     system.wait("h1", "the guest to end", |view| view.power == ev_api::vm::PowerState::Off);
-    protected / f64::midpoint(before, after)
+    Cost {
+        ratio: protected / f64::midpoint(before, after),
+        processor_ms: [alone_ms, active_ms, standby_ms],
+        extra_memory_ratio: (protected_mib - alone_mib) / f64::from(MEMORY_MIB),
+    }
 }
 
 /// Of the guest's own verification.
