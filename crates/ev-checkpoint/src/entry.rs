@@ -59,19 +59,19 @@ pub struct Patch<'a>(&'a [u8]);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Packed<'a>(&'a [u8]);
 
-/// Appends what turns `old` into `new`; nothing if they are the same.
-pub fn encode(number: u32, old: &PageBytes, new: &PageBytes, packer: &mut Packer, out: &mut Vec<u8>) {
-    if old == new {
+/// Appends what turns `old` into `new`; nothing if they are the same. Without `old`, the entry turns any page into `new`.
+pub fn encode(number: u32, old: Option<&PageBytes>, new: &PageBytes, packer: &mut Packer, out: &mut Vec<u8>) {
+    if old == Some(new) {
         return;
     }
     out.extend(number.to_be_bytes());
-    if new.iter().all(|byte| *byte == 0) {
+    if *new == [0; PAGE_BYTES] {
         out.push(ZERO);
         return;
     }
     let start = out.len();
     out.push(PATCH);
-    let is_patch = encode_patch(old, new, out);
+    let is_patch = old.is_some_and(|old| encode_patch(old, new, out));
     let otherwise = if is_patch { out.len() - start - 1 } else { PAGE_BYTES };
     if is_patch && otherwise < PATCH_BYTES_LARGE {
         return;
@@ -86,22 +86,20 @@ pub fn encode(number: u32, old: &PageBytes, new: &PageBytes, packer: &mut Packer
 
 /// Puts the packed page in place of what was appended from `start` on, if that is shorter by an eighth. Whether it is.
 fn encode_packed(
-    old: &PageBytes,
+    old: Option<&PageBytes>,
     new: &PageBytes,
     otherwise: usize,
     packer: &mut Packer,
     start: usize,
     out: &mut Vec<u8>,
 ) -> bool {
-    let (old_words, _) = old.as_chunks::<WORD_BYTES>();
-    let (new_words, _) = new.as_chunks::<WORD_BYTES>();
-    let differ = old_words.iter().zip(new_words).filter(|(old, new)| old != new).count();
     let mut difference = *new;
-    let form = if differ > WORDS_DIFFER_MAX {
-        PACKED
-    } else {
-        xor(&mut difference, old);
-        PACKED_DIFFERENCE
+    let form = match old.filter(|old| differing_words(old, new) <= WORDS_DIFFER_MAX) {
+        Some(old) => {
+            xor(&mut difference, old);
+            PACKED_DIFFERENCE
+        }
+        None => PACKED,
     };
     let Some(packed) = packer.pack(&difference, otherwise - otherwise / 8 - 2, otherwise) else { return false };
     out.truncate(start);
@@ -109,6 +107,12 @@ fn encode_packed(
     out.extend(short(packed.len()));
     out.extend(packed);
     true
+}
+
+fn differing_words(old: &PageBytes, new: &PageBytes) -> usize {
+    let (old_words, _) = old.as_chunks::<WORD_BYTES>();
+    let (new_words, _) = new.as_chunks::<WORD_BYTES>();
+    old_words.iter().zip(new_words).filter(|(old, new)| old != new).count()
 }
 
 fn xor(page: &mut PageBytes, other: &PageBytes) {
@@ -282,6 +286,7 @@ mod tests {
             changes in proptest::collection::vec((0..PAGE_BYTES, any::<u8>()), 0..900),
             other in proptest::option::of(page()),
             number in 0..u32::MAX,
+            is_known: bool,
             packing in prop_oneof![Just(Packing::Always), Just(Packing::Never), Just(Packing::Measured)],
         ) {
             let mut new = other.unwrap_or(old);
@@ -289,9 +294,9 @@ mod tests {
                 new[*at] = *byte;
             }
             let mut out = Vec::new();
-            encode(number, &old, &new, &mut Packer::new(packing), &mut out);
+            encode(number, is_known.then_some(&old), &new, &mut Packer::new(packing), &mut out);
             prop_assert!(out.len() <= ENTRY_BYTES_MAX);
-            if old == new {
+            if is_known && old == new {
                 prop_assert!(out.is_empty());
             } else {
                 let (decoded, form, rest) = decode(&out).unwrap();
@@ -325,7 +330,7 @@ mod tests {
 
     fn encoded(old: &PageBytes, new: &PageBytes, packing: Packing) -> Vec<u8> {
         let mut out = Vec::new();
-        encode(5, old, new, &mut Packer::new(packing), &mut out);
+        encode(5, Some(old), new, &mut Packer::new(packing), &mut out);
         out
     }
 

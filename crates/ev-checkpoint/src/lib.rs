@@ -3,7 +3,7 @@
 //! ```text
 //!   active host                                                          standby
 //!   EpochBuffer ─► Shipper: differences against what ══ memory stream ══► Receiver: whole epochs, checked ─► Staged
-//!                  the standby has (Shadow), packed where that pays                                          │ decided
+//!                  the standby has (SentPages), packed where that pays                                       │ decided
 //!                                                                                                            ▼
 //!                                                                  Image (memory of the waiting QEMU) ◄── Applier
 //!   ev_engines::checkpoint::Primary ◄═════════════ lane: Begin, Clock, Confirm ═════════════► ev_engines::checkpoint::Standby
@@ -16,7 +16,7 @@ mod image;
 mod lane;
 mod packing;
 mod receive;
-mod shadow;
+mod sent;
 mod ship;
 mod stream;
 #[cfg(test)]

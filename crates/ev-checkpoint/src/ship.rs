@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
-use ev_engines::checkpoint::{Epoch, Session};
+use ev_engines::checkpoint::{Epoch, Session, cached_pages};
 use ev_failpoint::{Step, reach};
 use ev_vm::checkpoint::EpochBuffer;
 use ev_vm::ram::{GuestMemory, PAGE_BYTES, PageBytes, PageNumber, StagedPage};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use crate::entry::{self, ENTRY_BYTES_MAX};
 use crate::image::state_pages_max;
 use crate::packing::{Packer, Packing};
-use crate::shadow::Shadow;
+use crate::sent::{NoSuchPage, SentPages};
 use crate::stream::{Cut, MemoryStream};
 use crate::wire::{self, BODY_BYTES_USUAL, End};
 
@@ -94,7 +94,8 @@ impl Shipper {
     ) -> io::Result<Self> {
         let (jobs, queue) = sync_channel(JOBS_MAX);
         let counters = Arc::new(ShipCounters::default());
-        let sender = Sender::new(session, pages, stream, Packing::Measured, Arc::clone(&counters));
+        let sent = SentPages::new(pages, cached_pages(pages));
+        let sender = Sender::new(session, sent, stream, Packing::Measured, Arc::clone(&counters));
         std::thread::Builder::new().name("ship".to_owned()).spawn(move || run(sender, &queue, &notices))?;
         Ok(Self { jobs, counters, pages, _cut: cut })
     }
@@ -183,11 +184,17 @@ impl Rate {
     }
 }
 
+impl From<NoSuchPage> for io::Error {
+    fn from(NoSuchPage: NoSuchPage) -> Self {
+        io::ErrorKind::InvalidInput.into()
+    }
+}
+
 pub(crate) struct Sender {
     session: Session,
     stream: MemoryStream,
-    memory: Shadow,
-    state: Shadow,
+    memory: SentPages,
+    state: SentPages,
     epoch: Epoch,
     hash: blake3::Hasher,
     body: Vec<u8>,
@@ -202,7 +209,7 @@ pub(crate) struct Sender {
 impl Sender {
     pub(crate) fn new(
         session: Session,
-        pages: u32,
+        memory: SentPages,
         stream: MemoryStream,
         packing: Packing,
         counters: Arc<ShipCounters>,
@@ -210,8 +217,8 @@ impl Sender {
         Self {
             session,
             stream,
-            memory: Shadow::new(pages),
-            state: Shadow::new(state_pages_max()),
+            memory,
+            state: SentPages::new(state_pages_max(), state_pages_max()),
             epoch: Epoch::FIRST,
             hash: blake3::Hasher::new(),
             body: Vec::with_capacity(BODY_BYTES_USUAL + ENTRY_BYTES_MAX),
@@ -254,6 +261,7 @@ impl Sender {
     }
 
     fn pages(&mut self, buffer: &EpochBuffer) -> io::Result<()> {
+        self.memory.prepare_for(buffer.pages.copies());
         let pages = buffer.pages.pages().map(|(number, page)| {
             let bytes = match page {
                 StagedPage::Bytes(bytes) => bytes,
@@ -273,13 +281,13 @@ impl Sender {
     }
 
     fn page(&mut self, number: u32, new: &PageBytes) -> io::Result<()> {
-        let old = self.memory.page(number).ok_or(io::ErrorKind::InvalidInput)?;
+        let old = self.memory.get(number)?;
         let before = self.body.len();
         entry::encode(number, old, new, &mut self.packer, &mut self.body);
         if self.body.len() == before {
             return Ok(());
         }
-        *old = *new;
+        self.memory.note(number, new, self.epoch)?;
         self.counters.pages.fetch_add(1, Ordering::Relaxed);
         if self.body.len() >= BODY_BYTES_USUAL {
             self.send(wire::PAGES)?;
@@ -294,9 +302,9 @@ impl Sender {
         for (number, chunk) in (0_u32..).zip(state.chunks(PAGE_BYTES)) {
             let mut page = [0; PAGE_BYTES];
             page[..chunk.len()].copy_from_slice(chunk);
-            let old = self.state.page(number).ok_or(io::ErrorKind::InvalidInput)?;
+            let old = self.state.get(number)?;
             entry::encode(number, old, &page, &mut self.packer, &mut self.body);
-            *old = page;
+            self.state.note(number, &page, self.epoch)?;
             if self.body.len() >= BODY_BYTES_USUAL {
                 self.send(wire::STATE)?;
                 self.begin();

@@ -12,6 +12,7 @@ use proptest::prelude::*;
 use tokio::sync::mpsc;
 
 use crate::packing::Packing;
+use crate::sent::SentPages;
 use crate::ship::{Sender, ShipCounters};
 use crate::wire::{self, End};
 use crate::{Applier, Image, ImageMemory, MemoryStream, Receiver, StagedNotice};
@@ -162,7 +163,8 @@ fn sent(epochs: &[Written], packing: Packing) -> (Vec<u8>, Vec<Content>) {
         bytes
     });
     let (stream, cut) = MemoryStream::plain(one).unwrap();
-    let mut sender = Sender::new(SESSION, PAGES, stream, packing, Arc::new(ShipCounters::default()));
+    let mut sender =
+        Sender::new(SESSION, SentPages::new(PAGES, PAGES / 4), stream, packing, Arc::new(ShipCounters::default()));
     let mut memory = vec![[0; PAGE_BYTES]; usize::try_from(PAGES).unwrap()];
     let mut after = vec![(memory.clone(), Vec::new())];
     for epoch in epochs {

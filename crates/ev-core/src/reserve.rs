@@ -1,6 +1,7 @@
 //! The memory that a host must keep free to take over the protected VMs of another host.
 
 use crate::authority::Power;
+use crate::checkpoint::checkpoints_mib;
 use crate::ids::{HostId, VmId};
 use crate::pool::PoolState;
 use crate::vm::{Desired, Level, Vm};
@@ -36,7 +37,13 @@ pub fn lack(state: &PoolState, host: HostId, memory_mib: u64, newcomer: Newcomer
 }
 
 fn sum<'a>(vms: impl Iterator<Item = &'a Vm>) -> u64 {
-    vms.map(|vm| u64::from(vm.config.memory_mib)).sum()
+    vms.map(needed_mib).sum()
+}
+
+/// At Level 3, either host can become the one that takes the checkpoints.
+fn needed_mib(vm: &Vm) -> u64 {
+    let guest_mib = u64::from(vm.config.memory_mib);
+    guest_mib + if vm.level == Level::System { checkpoints_mib(guest_mib) } else { 0 }
 }
 
 fn is_to_run(vm: &Vm) -> bool {
@@ -69,10 +76,10 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_a_standby_holds_is_counted_once() {
+    fn memory_that_a_standby_holds_is_counted_once_and_with_its_checkpoints() {
         let mut state = memory_held();
         protect(&mut state, 2);
         state.start(2, H2, true);
-        assert_eq!((needed(&state, 192), needed(&state, 191)), (None, Some(192)));
+        assert_eq!((needed(&state, 208), needed(&state, 207)), (None, Some(208)));
     }
 }

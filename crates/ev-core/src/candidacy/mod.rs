@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::authority::Power;
 use crate::availability::master::FolderView;
+use crate::checkpoint::checkpoints_mib;
 use crate::ids::{HostId, StorageId};
 use crate::pool::{CpuFacts, Member, MemoryTracking, PoolState};
 use crate::vm::{Level, NicModel, Vm};
@@ -243,8 +244,8 @@ fn room_obstacles(question: &Question<'_>, home: Option<&Member>, state: &PoolSt
     found.extend(free_memory_obstacle(partner, question.partner_available_mib, guest_mib, "the guest's memory"));
     if let Some(home) = home {
         let (needed_mib, purpose) = match vm.authority.power {
-            Power::On { .. } => (guest_mib, "what the other host has of the guest's memory"),
-            Power::Off => (2 * guest_mib, "the guest's memory and what the other host has of it"),
+            Power::On { .. } => (checkpoints_mib(guest_mib), "taking checkpoints"),
+            Power::Off => (guest_mib + checkpoints_mib(guest_mib), "the guest with its checkpoints"),
         };
         found.extend(free_memory_obstacle(home, question.home_available_mib, needed_mib, purpose));
     }

@@ -74,18 +74,18 @@ fn level_3_needs_memory_that_is_not_in_use_on_both_hosts() {
         let question = question(state, Level::System, partner);
         obstacles(&Question { home_available_mib, partner_available_mib, ..question }, state)
     };
-    assert_eq!(ask(&state, 128, 64), []);
+    assert_eq!(ask(&state, 80, 64), []);
     let there = ask(&state, 128, 63);
     assert!(matches!(&there[..], [Obstacle::NoMemoryFree { host, .. }] if host == "h2"), "{there:?}");
-    let here = ask(&state, 127, 64);
+    let here = ask(&state, 79, 64);
     assert!(
-        matches!(&here[..], [Obstacle::NoMemoryFree { host, needed_mib: 128, .. }] if host == "h1"),
+        matches!(&here[..], [Obstacle::NoMemoryFree { host, needed_mib: 80, .. }] if host == "h1"),
         "the guest is off and will need its own memory as well: {here:?}"
     );
     let mut runs = state.clone();
     runs.start(1, H1, true);
-    assert_eq!(ask(&runs, 64, 64), []);
-    assert_eq!(ask(&runs, 63, 64).len(), 1);
+    assert_eq!(ask(&runs, 16, 64), []);
+    assert_eq!(ask(&runs, 15, 64).len(), 1);
     let mut is_there = state.clone();
     is_there.must(place(1, Level::System, &[H1, H2]));
     assert_eq!(ask(&is_there, 1, 1), [], "the VM itself uses it");

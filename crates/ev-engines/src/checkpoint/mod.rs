@@ -21,6 +21,7 @@
 mod clocks;
 mod pace;
 mod primary;
+mod room;
 mod standby;
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,7 @@ use serde::{Deserialize, Serialize};
 pub use clocks::PartnerClock;
 pub use pace::{Pace, PaceLimits};
 pub use primary::{Action, Event, Output, Phase, Primary, Proposal, Standing};
+pub use room::{cached_pages, checkpoints_mib};
 pub use standby::{Standby, StandbyAction, StandbyEvent};
 
 /// One life of the memory image on a standby, from a copy of the whole memory on. Drawn at random by the active side, so that

@@ -1,6 +1,6 @@
 //! The pages of one epoch, copied out of the guest: filled by the passes, read by whoever ships them, used again for a
 //! later epoch. Nothing is allocated while it is filled; the memory of the copies is taken from the system where first
-//! used, and kept. That costs far more than copying, so a page that is copied again by the same thread replaces its
+//! used, and kept while it is needed. That costs far more than copying, so a page that is copied again by the same thread replaces its
 //! copy: many passes over much memory take no more of it than two.
 
 use std::fmt;
@@ -10,8 +10,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use super::blocks::{GuestMemory, PageNumber, RamLayout};
 use super::sys::{Buffer, PAGE_BYTES, PageBytes};
 
-/// Copied pages whose memory is kept for the next epoch, for each part; the rest is given back.
-const PAGES_KEPT_MAX: usize = (256 << 20) / PAGE_BYTES;
+/// Each part keeps the memory of this many pages more than the last epochs have needed.
+const SPARE_PAGES: usize = (2 << 20) / PAGE_BYTES;
 /// Runs of pages of at least this length are asked for holes in the file: pages that never were written.
 const HOLE_RUN_PAGES_MIN: u32 = 16;
 /// Parts of a staging: one for each thread that copies.
@@ -32,6 +32,10 @@ pub(crate) struct Part {
     own_places: Vec<u32>,
     /// Pages that hold nothing, as the file has a hole there.
     zeroes: Vec<PageNumber>,
+    /// Places that have memory.
+    kept: usize,
+    /// The most places that the last epochs have used. Older epochs count less.
+    needed: usize,
 }
 
 /// A copied page.
@@ -69,7 +73,15 @@ impl Staging {
             let index = u32::try_from(index).map_err(io::Error::other)?;
             let copies = Buffer::new(pages * PAGE_BYTES)?;
             let own_places = vec![NOT_COPIED; pages];
-            Ok(Part { index, copies, pages: Vec::with_capacity(pages), own_places, zeroes: Vec::new() })
+            Ok(Part {
+                index,
+                copies,
+                pages: Vec::with_capacity(pages),
+                own_places,
+                zeroes: Vec::new(),
+                kept: 0,
+                needed: 0,
+            })
         };
         let parts = (0..threads.clamp(1, PARTS_MAX)).map(part).collect::<io::Result<_>>()?;
         let places = std::iter::repeat_with(|| AtomicU32::new(NOT_COPIED)).take(pages).collect();
@@ -127,9 +139,7 @@ impl Staging {
                     *place = NOT_COPIED;
                 }
             }
-            if part.pages.len() > PAGES_KEPT_MAX {
-                part.copies.release_from(PAGES_KEPT_MAX);
-            }
+            part.give_back();
             part.pages.clear();
             part.zeroes.clear();
         }
@@ -137,6 +147,16 @@ impl Staging {
 }
 
 impl Part {
+    /// Gives memory back if the last epochs have used less than half of it.
+    fn give_back(&mut self) {
+        self.kept = self.kept.max(self.pages.len());
+        self.needed = self.pages.len().max(self.needed * 3 / 4);
+        if self.kept > 2 * self.needed + SPARE_PAGES {
+            self.kept = self.needed.next_multiple_of(SPARE_PAGES);
+            self.copies.release_from(self.kept);
+        }
+    }
+
     fn word(&self, place: usize) -> Option<u32> {
         Some(self.index << PLACE_BITS | u32::try_from(place).ok()?)
     }
@@ -210,5 +230,29 @@ impl Part {
         }
         let count = own.iter().zip(first..).take_while(|(own, place)| *own == place).count();
         Some((usize::try_from(first).ok()?, count))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ram::blocks::BlockLayout;
+
+    /// Fills the first places, and clears the staging. Returns how many places still have their memory.
+    fn epoch(staging: &mut Staging, pages: u32) -> usize {
+        let part = &mut staging.parts[0];
+        let (place, count) = part.room(PageNumber(0), PageNumber(pages)).unwrap();
+        part.copies.pages_mut(place, count).unwrap().fill(1);
+        staging.clear();
+        (0..8_192).filter(|place| staging.parts[0].copies.page(*place).unwrap()[0] == 1).count()
+    }
+
+    #[test]
+    fn memory_is_kept_for_the_next_large_epoch_and_given_back_after_many_small_ones() {
+        let layout = RamLayout { blocks: vec![BlockLayout { name: "ram".to_owned(), pages: 8_192 }] };
+        let mut staging = Staging::new(&layout, 1).unwrap();
+        assert_eq!([8_000, 10, 8_000, 10].map(|pages| epoch(&mut staging, pages)), [8_000; 4]);
+        let kept: Vec<usize> = (0..20).map(|_| epoch(&mut staging, 10)).collect();
+        assert!(kept[19] <= SPARE_PAGES, "{kept:?}");
     }
 }

@@ -369,6 +369,8 @@ impl Driver {
             ShipNotice::Filled { .. } => work.pending = Some(Pending::Pass),
             ShipNotice::Sent { buffer, .. } => {
                 tracing::trace!("sent");
+                // A buffer that is not used gives its memory back only when it is cleared.
+                work.free.iter_mut().for_each(EpochBuffer::clear);
                 work.free.push(*buffer);
             }
             ShipNotice::Failed { why, .. } => {
