@@ -142,7 +142,7 @@ async fn a_host_without_the_tracking_library_and_one_with_too_little_memory_are_
     let view = at_level_3(&client, |view| has_reason(view, &["host2", "MiB of free memory"])).await;
     assert!(has_reason(&view, &["host2 can't track", "libev_ramtrack.so", "install Evenkeel again"]), "{view:?}");
     assert!(has_reason(&view, &["host2 has", "its VMs need 8388608 MiB"]), "{view:?}");
-    assert!(has_reason(&view, &["host1 has", "needs 16777216 MiB"]), "the guest and a copy of it: {view:?}");
+    assert!(has_reason(&view, &["host1 has", "needs 9227468 MiB"]), "the guest and a tenth more: {view:?}");
     eventually("nothing of it is asked below", async || {
         let levels: Vec<CandidacyView> = client.ask(ShowCandidacy { vm: "db01".to_owned() }).await.ok()?;
         levels.iter().all(|level| level.level == 3 || level.candidate).then_some(())
