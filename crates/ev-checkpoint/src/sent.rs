@@ -3,7 +3,7 @@
 //! Only some pages are cached. A page takes the place of another one if it was sent twice since the other one was last sent. So neither
 //! a file that the guest copies nor a loop over much memory pushes out the pages that are written all the time.
 //!
-//! The cache grows while single epochs have more pages than it. To send all of those whole would hold the guest's answers for seconds.
+//! The cache grows to the size of a larger epoch. Sending all its pages whole would hold the guest's answers for seconds.
 
 use ev_engines::checkpoint::Epoch;
 use ev_vm::ram::{PAGE_BYTES, PageBytes};
@@ -13,7 +13,7 @@ const NEVER_SENT: u32 = 0;
 const FORGOTTEN: u32 = 1;
 const FIRST_PLACE: u32 = 2;
 
-/// What is known of one page.
+/// Where the cache has one page, and when the active host last sent that page.
 #[derive(Debug, Clone, Copy, Default)]
 struct Note {
     place: u32,
