@@ -1,6 +1,6 @@
 //! What the library is told, by one environment variable.
 //!
-//! `EVENKEEL_RAMTRACK=1 report=FD clock=FD uffd=FD others=track|leave ram=DEV:INO ram=DEV:INO …`
+//! `EVENKEEL_RAMTRACK=1 report=FD clock=FD uffd=FD others=track|leave queues=fast board=FD ram=DEV:INO ram=DEV:INO …`
 //!
 //! - `1`: version of this format.
 //! - `report`: inherited descriptor, open for appending, for the report lines (see `report.rs`).
@@ -9,6 +9,8 @@
 //! - `uffd`: inherited descriptor of `/dev/userfaultfd`; left out: the system call is tried.
 //! - `others`: whether other memory files (memfd) that QEMU maps shared and writable are guest memory too: so they are
 //!   with `-machine aux-ram-share=on`.
+//! - `queues`: this version of QEMU has the tables that `queues.rs` knows. Left out: they stay as they are.
+//! - `board`: inherited descriptor of the file of `log/board.rs`. Left out: KVM's dirty log is not used.
 //! - `ram`: a file of guest memory, by its `st_dev` and `st_ino` in decimal digits.
 
 use crate::sys::FileId;
@@ -28,7 +30,9 @@ pub(crate) struct Config {
     pub report: i32,
     pub clock: Option<i32>,
     pub uffd_device: Option<i32>,
+    pub board: Option<i32>,
     pub others: Others,
+    pub knows_queues: bool,
     files: [Option<FileId>; FILES_MAX],
 }
 
@@ -41,15 +45,19 @@ impl Config {
         }
         let mut report = None;
         let files = [None; FILES_MAX];
-        let mut config = Self { report: -1, clock: None, uffd_device: None, others: Others::Leave, files };
+        let (clock, uffd_device, board) = (None, None, None);
+        let mut config =
+            Self { report: -1, clock, uffd_device, board, others: Others::Leave, knows_queues: false, files };
         for word in words {
             let (name, value) = word.split_once('=')?;
             match name {
                 "report" => report = Some(value.parse().ok()?),
                 "clock" => config.clock = Some(value.parse().ok()?),
+                "board" => config.board = Some(value.parse().ok()?),
                 "uffd" => config.uffd_device = Some(value.parse().ok()?),
                 "others" if value == "track" => config.others = Others::Track,
                 "others" if value == "leave" => config.others = Others::Leave,
+                "queues" if value == "fast" => config.knows_queues = true,
                 "ram" => {
                     let (device, inode) = value.split_once(':')?;
                     let file = FileId { device: device.parse().ok()?, inode: inode.parse().ok()? };

@@ -6,9 +6,9 @@ use std::sync::{Mutex, OnceLock};
 
 use crate::clock::Clock;
 use crate::config::{Config, Others};
-use crate::report::{self, Mapping, Step};
+use crate::report::{self, Mapping, Step, Way};
 use crate::sys::{self, MapCall, PAGE_BYTES};
-use crate::tracked;
+use crate::{log, queues, tracked};
 
 /// A file's name in a report line is cut beyond this.
 const NAME_BYTES_MAX: usize = 128;
@@ -43,6 +43,9 @@ extern "C" fn load() {
         report::failed(libc::STDERR_FILENO, Step::Variable, libc::EINVAL);
         return;
     };
+    if config.knows_queues {
+        report::queues(config.report, queues::speed_up());
+    }
     let made = match config.uffd_device {
         Some(device) => sys::userfaultfd_by_device(device).map_err(|errno| (Step::UserfaultfdDevice, errno)),
         None => sys::userfaultfd_by_call().map_err(|errno| (Step::UserfaultfdCall, errno)),
@@ -62,7 +65,7 @@ extern "C" fn load() {
 }
 
 /// Takes the place of ioctl(2). The C library's takes any number of arguments; the kernel's takes one, which comes in the same register.
-// SAFETY: same name and behaviour as the C library's, but for the clock that the guest continues with.
+// SAFETY: same name and behaviour as the C library's, but for the guest's clock and the calls of `log`.
 #[unsafe(no_mangle)]
 extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_void) -> c_int {
     match (request & REQUEST_BITS, TRACKING.get()) {
@@ -83,7 +86,14 @@ extern "C" fn ioctl(fd: c_int, request: c_ulong, argument: *mut c_void) -> c_int
             sys::ioctl(fd, request, argument)
         }
         (KVM_KVMCLOCK_CTRL, Some(_)) if CLOCK.try_lock().is_ok_and(|clock| !clock.was_paused_for_long()) => 0,
-        _ => sys::ioctl(fd, request, argument),
+        (known, _) => match log::ioctl(fd, known, argument) {
+            None => sys::ioctl(fd, request, argument),
+            Some(Ok(())) => 0,
+            Some(Err(errno)) => {
+                sys::set_errno(errno);
+                -1
+            }
+        },
     }
 }
 
@@ -110,7 +120,10 @@ fn look_at(tracking: &Tracking, call: MapCall, start: usize) {
         // A hint only: where it fails, there are no huge pages.
         sys::madvise(core::ptr::with_exposed_provenance_mut(start), length, libc::MADV_NOHUGEPAGE);
     }
-    report::mapped(tracking.config.report, Mapping { file, start, length, offset: call.offset, name }, result);
+    let board = tracking.config.board.filter(|_| tracking.config.names(file));
+    let is_logged = || board.is_some_and(|board| log::prepare(board, tracking.uffd, call, start).is_ok());
+    let way = result.map(|()| if is_logged() { Way::Logged } else { Way::Tracked });
+    report::mapped(tracking.config.report, Mapping { file, start, length, offset: call.offset, name }, way);
 }
 
 fn map(call: MapCall) -> *mut c_void {

@@ -8,15 +8,20 @@
 //! load:   parse the variable ─► userfaultfd (inherited /dev/userfaultfd, else the system call) ─► report "loaded"
 //! mmap:   the kernel's answer ─► one of the files, shared and writable? ─► register ─► report "tracked" ─► the answer
 //! ioctl:  KVM_SET_CLOCK gets the time that the guest stood still added (`clock.rs`); KVM_KVMCLOCK_CTRL is left out
-//!         after a short pause; all others are passed on
+//!         after a short pause; memory slots and event descriptors go through `log`; all others are passed on
 //! madvise: MADV_HUGEPAGE on a tracked mapping is left out: a written huge page that is unmapped leaves no trace
 //! ```
 //!
-//! No allocation, no lock, no panic: it runs inside of calls that may come from anywhere.
+//! It also makes QEMU save its devices faster (`queues.rs`), and under KVM it reads KVM's dirty log (`log/`).
+//!
+//! No panic. No allocation and no lock either, except in calls about guest memory and KVM: the others may come from anywhere.
 
 mod clock;
 mod config;
 mod hooks;
+mod log;
+mod program;
+mod queues;
 mod report;
 mod sys;
 mod tracked;

@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `1 loaded` | a userfaultfd with all needed features was made |
 //! | `1 failed STEP ERRNO` | it was not; nothing will be tracked |
+//! | `1 queues COUNT` | QEMU saves this many kinds of queues in one step |
 //! | `1 tracked DEV INO START LENGTH OFFSET NAME` | the mapping is tracked |
+//! | `1 logged DEV INO START LENGTH OFFSET NAME` | likewise, but the processors' writes are only in KVM's log. An `ev-am` that does not know this line finds no memory to track |
 //! | `1 untracked DEV INO START LENGTH OFFSET ERRNO NAME` | the mapping was made, but can't be tracked |
 //!
 //! Numbers are decimal, lengths and offsets in bytes, START an address in QEMU. NAME (may hold spaces) is the file's as
@@ -35,6 +37,13 @@ impl Step {
             Self::Features => "features",
         }
     }
+}
+
+/// How writes to a mapping are found.
+#[derive(Clone, Copy)]
+pub(crate) enum Way {
+    Tracked,
+    Logged,
 }
 
 /// A mapping that the kernel has made.
@@ -81,14 +90,19 @@ pub(crate) fn loaded(report: i32) {
     say(report, format_args!("1 loaded"));
 }
 
+pub(crate) fn queues(report: i32, count: usize) {
+    say(report, format_args!("1 queues {count}"));
+}
+
 pub(crate) fn failed(report: i32, step: Step, errno: i32) {
     say(report, format_args!("1 failed {} {errno}", step.name()));
 }
 
-pub(crate) fn mapped(report: i32, mapping: Mapping<'_>, result: Result<(), i32>) {
+pub(crate) fn mapped(report: i32, mapping: Mapping<'_>, result: Result<Way, i32>) {
     let Mapping { file: FileId { device, inode }, start, length, offset, name } = mapping;
     match result {
-        Ok(()) => say(report, format_args!("1 tracked {device} {inode} {start} {length} {offset} {name}")),
+        Ok(Way::Logged) => say(report, format_args!("1 logged {device} {inode} {start} {length} {offset} {name}")),
+        Ok(Way::Tracked) => say(report, format_args!("1 tracked {device} {inode} {start} {length} {offset} {name}")),
         Err(errno) => {
             say(report, format_args!("1 untracked {device} {inode} {start} {length} {offset} {errno} {name}"));
         }

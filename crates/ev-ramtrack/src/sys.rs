@@ -3,6 +3,11 @@
 
 use core::ffi::{CStr, c_char, c_int, c_long, c_ulong, c_void};
 use core::ptr;
+use std::sync::atomic::AtomicU32;
+use std::time::Duration;
+
+/// Why a call failed.
+pub(crate) type Errno = c_int;
 
 /// A file, whatever it is called.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,6 +85,73 @@ pub(crate) fn madvise(address: *mut c_void, length: usize, advice: c_int) -> c_i
     // SAFETY: the caller of the hooked `madvise` answers for the arguments.
     let result = unsafe { libc::syscall(libc::SYS_madvise, address, length, advice) };
     if result < 0 { -1 } else { 0 }
+}
+
+fn mapped(address: Option<usize>, length: usize, protection: c_int, flags: c_int, fd: c_int) -> Result<usize, Errno> {
+    let flags = flags | address.map_or(0, |_| libc::MAP_FIXED);
+    let address = ptr::with_exposed_provenance_mut(address.unwrap_or(0));
+    let start = mmap(MapCall { address, length, protection, flags, fd, offset: 0 });
+    if start == libc::MAP_FAILED { Err(errno()) } else { Ok(start.expose_provenance()) }
+}
+
+/// Maps the beginning of a file. At `address`, there may only be reserved room, or the same part of the same file.
+pub(crate) fn map_shared(address: Option<usize>, length: usize, fd: c_int) -> Result<usize, Errno> {
+    mapped(address, length, libc::PROT_READ | libc::PROT_WRITE, libc::MAP_SHARED, fd)
+}
+
+/// Addresses without memory.
+pub(crate) fn reserve(length: usize) -> Result<usize, Errno> {
+    mapped(None, length, libc::PROT_NONE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE, -1)
+}
+
+/// Only for shared mappings of a file, and advice that leaves its content alone.
+pub(crate) fn advise(start: usize, length: usize, advice: c_int) -> Result<(), Errno> {
+    checked(madvise(ptr::with_exposed_provenance_mut(start), length, advice).into()).map(drop)
+}
+
+pub(crate) fn duplicate(fd: c_int) -> Result<c_int, Errno> {
+    // SAFETY: this call takes no pointer.
+    let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 0) };
+    checked(copy.into()).map(|_| copy)
+}
+
+pub(crate) fn seek(fd: c_int, offset: usize, whence: c_int) -> Result<usize, Errno> {
+    let offset = i64::try_from(offset).map_err(|_| libc::EINVAL)?;
+    // SAFETY: this call takes no pointer.
+    usize::try_from(unsafe { libc::lseek(fd, offset, whence) }).map_err(|_| errno())
+}
+
+pub(crate) fn flock(fd: c_int, operation: c_int) -> Result<(), Errno> {
+    // SAFETY: this call takes no pointer.
+    checked(unsafe { libc::flock(fd, operation) }.into()).map(drop)
+}
+
+/// Sleeps while the word has this value, for `time` at most. Another process can wake it.
+pub(crate) fn futex_wait(word: &AtomicU32, value: u32, time: Duration) {
+    let time = libc::timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() };
+    // SAFETY: both pointers are to live values.
+    unsafe { libc::syscall(libc::SYS_futex, word.as_ptr(), libc::FUTEX_WAIT, value, &raw const time) };
+}
+
+pub(crate) fn futex_wake(word: &AtomicU32) {
+    // SAFETY: the pointer is to a live value.
+    unsafe { libc::syscall(libc::SYS_futex, word.as_ptr(), libc::FUTEX_WAKE, c_int::MAX) };
+}
+
+/// A thread that `spawn` starts never gets a signal. QEMU expects its signals on its own threads.
+pub(crate) fn without_signals<T>(spawn: impl FnOnce() -> T) -> T {
+    let set_mask = |mask: u64| {
+        let mut before = 0_u64;
+        let (new, old) = (&raw const mask, &raw mut before);
+        // SAFETY: both pointers are to live masks of the size that is passed.
+        unsafe { libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, new, old, size_of::<u64>()) };
+        before
+    };
+    // The C library needs the signals 32 and 33 on all threads.
+    let before = set_mask(!(0b11 << 31));
+    let result = spawn();
+    set_mask(before);
+    result
 }
 
 /// `errno` is as the kernel left it.
