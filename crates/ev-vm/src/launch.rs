@@ -110,11 +110,8 @@ pub(crate) fn launch(
         inherited.push(file);
     } else if let Memory::Tracked(memory) = &spec.memory {
         let others = if version >= SHARES_OTHER_BLOCKS { OtherBlocks::Shared } else { OtherBlocks::Private };
-        let prepared = prepare(memory, others, &mut inherited).map_err(|(path, source)| StartError::File {
-            what: "could not open",
-            path,
-            source,
-        })?;
+        let prepared = prepare(memory, others, (version, accelerator), &mut inherited)
+            .map_err(|(path, source)| StartError::File { what: "could not open", path, source })?;
         files.ram = Some(prepared.ram);
         files.other_blocks = Some(others);
         environment.extend(prepared.environment);

@@ -32,6 +32,8 @@ enum Completeness {
 pub(super) struct Checkpointer {
     /// Stops the guest and lets it go on.
     qmp: DirectQmp,
+    /// A `stop` that QEMU has read, but for its last byte.
+    ready_stop: Option<CommandId>,
     save: Saving,
     tracker: Arc<RamTracker>,
     completeness: Completeness,
@@ -88,6 +90,7 @@ impl Checkpointer {
         let save = Saving::new(save, &tracker)?;
         Ok(Self {
             qmp,
+            ready_stop: None,
             save,
             tracker,
             completeness: Completeness::Whole,
@@ -185,8 +188,7 @@ impl Checkpointer {
 
     fn stop_for<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, CaptureError>) -> Result<T, CaptureError> {
         self.qmp.forget()?;
-        let stop = self.qmp.write_most("stop", &Value::Null)?;
-        std::thread::sleep(READ_TIME);
+        let stop = self.most_of_stop()?;
         self.qmp.finish("stop")?;
         self.stopping();
         let mut heard_stop = false;
@@ -232,8 +234,7 @@ impl Checkpointer {
         self.qmp.forget()?;
         self.save.be_ready()?;
         // While the guest still runs; `cont` is written likewise while QEMU carries out `stop`.
-        let stop = self.qmp.write_most("stop", &Value::Null)?;
-        std::thread::sleep(READ_TIME);
+        let stop = self.most_of_stop()?;
         let start = Instant::now();
         let deadline = start + PAUSE_TIME_MAX;
         let awaited = |id, command, deadline| Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline };
@@ -266,7 +267,17 @@ impl Checkpointer {
         let mut taken = taken.ok_or(CaptureError::TooMuch { stood_still })?;
         taken.times.running = stood_still;
         self.save.be_ready()?;
+        self.ready_stop = Some(self.qmp.write_most("stop", &Value::Null)?);
         Ok(taken)
+    }
+
+    fn most_of_stop(&mut self) -> Result<CommandId, QmpError> {
+        if let Some(ready) = self.ready_stop.take() {
+            return Ok(ready);
+        }
+        let stop = self.qmp.write_most("stop", &Value::Null)?;
+        std::thread::sleep(READ_TIME);
+        Ok(stop)
     }
 
     /// Why there was nothing to stop.
@@ -314,6 +325,7 @@ impl Checkpointer {
         if self.tracker.writes_since(before).map_err(scan_error)? == Writes::Possible {
             pause_pages += self.tracker.copy_written(&mut epoch.pages)?.pages;
         }
+        self.tracker.tidy_up()?;
         self.read_state(&mut epoch.device_state)?;
         times.last_pass = start.elapsed();
         Ok(Some(Taken { pause_pages, looked, times, stopped_at: start + times.stopped }))

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use ev_types::time::Instant;
 use rustix::fs::SeekFrom;
 
+use super::board::BOARD_FILE_NAME;
 use super::file::{FileId, RAM_FILE_NAME, RamFile};
 use super::prepare::{CLOCK_FILE_NAME, REPORT_FILE_NAME, STATE_FILE_NAME};
 use super::report::{Line, ReportedMapping, parse};
@@ -39,6 +40,8 @@ pub enum TrackError {
         "Linux {release} can miss memory that a guest has written; install Linux 6.8.10 or newer, and restart this host"
     )]
     LinuxLacksFix { release: String },
+    #[error("KVM does not log which pages the guest writes: {source}; move the VM to the other host, or restart it")]
+    Log { source: io::Error },
     #[error("the kernel does not track {block}: {source}")]
     Untracked { block: String, source: io::Error },
     #[error("QEMU has not mapped the guest's memory ({bytes} bytes) as a whole; restart the guest")]
@@ -117,6 +120,9 @@ pub struct GuestMemory {
     state_path: String,
     /// A QEMU that an older ev-am started has none.
     clock_file: Option<File>,
+    /// Where the board is, and the mapping whose writes it names.
+    log: Option<(MemoryFile, Addresses)>,
+    fast_queues: u32,
 }
 
 impl GuestMemory {
@@ -138,8 +144,13 @@ impl GuestMemory {
         let (main, others): (Vec<_>, Vec<_>) = mappings.into_iter().partition(|mapping| mapping.file == ram.id());
         let clock_file = find(CLOCK_FILE_NAME).ok();
         let (blocks, addresses) = (Vec::new(), Vec::new());
-        let mut memory = Self { blocks, addresses, state_file, state_path, clock_file };
+        let fast_queues = report.iter().map(|line| if let Line::Queues(count) = line { *count } else { 0 }).max();
+        let fast_queues = fast_queues.unwrap_or(0);
+        let mut memory = Self { blocks, addresses, state_file, state_path, clock_file, log: None, fast_queues };
         memory.add_main(ram, &main)?;
+        if let Some(index) = main.iter().position(|mapping| mapping.is_logged) {
+            memory.log = Some((named(BOARD_FILE_NAME)?.clone(), memory.addresses.remove(index)));
+        }
         for mapping in others.iter().filter(|mapping| mapping.name != SCREEN_FILE_NAME) {
             memory.add_other(mapping, &files)?;
         }
@@ -191,8 +202,20 @@ impl GuestMemory {
         RamLayout { blocks: self.blocks.iter().map(|block| block.layout.clone()).collect() }
     }
 
+    /// All mappings but that of [`Self::log`].
     pub(crate) fn addresses(&self) -> &[Addresses] {
         &self.addresses
+    }
+
+    /// The board, opened anew, and QEMU's view of the main memory. `None`: KVM's log is not used.
+    pub(crate) fn log(&self) -> io::Result<Option<(File, Addresses)>> {
+        self.log.as_ref().map(|(board, view)| Ok((open(board)?, *view))).transpose()
+    }
+
+    /// How many of the two tables of each virtio device QEMU saves in one step.
+    #[must_use]
+    pub fn fast_queues(&self) -> u32 {
+        self.fast_queues
     }
 
     pub(crate) fn state_file(&self) -> &File {
@@ -250,6 +273,15 @@ impl GuestMemory {
         }
     }
 
+    /// The first page from `page` on that was ever written, in any block that can be asked.
+    #[must_use]
+    pub fn next_used(&self, page: PageNumber) -> Option<PageNumber> {
+        self.blocks.iter().find_map(|block| {
+            let (first, end) = (PageNumber(page.0.max(block.first)), PageNumber(block.first + block.layout.pages));
+            if first < end { self.next_data(first, end).ok()? } else { None }
+        })
+    }
+
     /// The first page from `page` on, below `end` and in the same block, that was ever written to its file; the others
     /// are zero and take no memory, which reading them would change.
     ///
@@ -275,6 +307,7 @@ impl GuestMemory {
 }
 
 /// A memory file among a process's descriptors.
+#[derive(Debug, Clone)]
 struct MemoryFile {
     path: PathBuf,
     name: String,
@@ -318,6 +351,7 @@ fn tracked_mappings(report: &[Line]) -> Result<Vec<ReportedMapping>, TrackError>
     for line in report {
         match line {
             Line::Loaded => loaded = true,
+            Line::Queues(_) => {}
             Line::Failed { step, errno } => {
                 let source = io::Error::from_raw_os_error(*errno);
                 return Err(TrackError::Unsupported { step: step.clone(), source });

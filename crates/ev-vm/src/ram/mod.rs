@@ -3,17 +3,21 @@
 //! ```text
 //! QEMU: libev_ramtrack.so ── registers the memory's mappings with the kernel, reports their addresses
 //!                                        │
-//! here: GuestMemory (the files) ◄────────┘     RamTracker (PAGEMAP_SCAN) ─► Staging (copies of one epoch)
+//! here: GuestMemory (the files) ◄────────┘     RamTracker (PAGEMAP_SCAN, KVM's log) ─► Staging (copies of one epoch)
 //! ```
 //!
 //! Guest memory is a file (memfd) that QEMU and this process have mapped. It outlives neither, and is found again in
 //! QEMU's table of descriptors after this process was replaced.
 
 mod blocks;
+mod board;
 mod faults;
 mod file;
+mod kvm_log;
 mod linux;
+mod page_tables;
 pub(crate) mod prepare;
+mod reclaim;
 mod report;
 mod staging;
 mod sys;
@@ -26,5 +30,5 @@ pub use linux::{LINUX_MIN, linux_version};
 pub use prepare::{TrackedMemory, find_library};
 pub use staging::{PARTS_MAX, StagedPage, Staging};
 pub use sys::{PAGE_BYTES, PageBytes};
-pub use tracker::{FaultCount, Found, PartlyDone, PassError, PassReport, RamTracker, Writes};
+pub use tracker::{FaultCount, Found, PartlyDone, PassError, PassReport, RamTracker, Tracking, Writes};
 pub use trial::{TrialError, try_tracking};

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use rustix::fs::OFlags;
 
 use super::file::RamFile;
-use super::sys;
+use super::{board, sys};
+use crate::accelerator::Accelerator;
+use crate::qemu::Version;
 
 /// Memory file into which QEMU writes its device state.
 pub(crate) const STATE_FILE_NAME: &str = "evenkeel-device-state";
@@ -17,6 +19,9 @@ pub(crate) const STATE_FILE_NAME: &str = "evenkeel-device-state";
 pub(crate) const REPORT_FILE_NAME: &str = "evenkeel-ram-report";
 /// Memory file in which the library finds the age of a checkpoint.
 pub(crate) const CLOCK_FILE_NAME: &str = "evenkeel-clock";
+/// The versions of QEMU whose tables `ev-ramtrack/src/queues.rs` knows, without their last number. Read a later one's
+/// `migration/vmstate.c` before you add it.
+const KNOWN_QUEUES: std::ops::RangeInclusive<(u32, u32)> = (7, 2)..=(10, 0);
 const UFFD_DEVICE: &str = "/dev/userfaultfd";
 const LIBRARY_NAME: &str = "libev_ramtrack.so";
 /// Where packages put it.
@@ -59,6 +64,7 @@ pub(crate) struct Prepared {
 pub(crate) fn prepare(
     memory: &TrackedMemory,
     others: OtherBlocks,
+    (version, accelerator): (Version, &Accelerator),
     inherited: &mut Vec<OwnedFd>,
 ) -> Result<Prepared, (PathBuf, io::Error)> {
     let in_memory = |error| (PathBuf::from("(memory file)"), error);
@@ -81,6 +87,12 @@ pub(crate) fn prepare(
     };
     let id = memory.file.id();
     let mut told = format!("1 report={report} clock={clock} others={others} ram={}:{}", id.device, id.inode);
+    if KNOWN_QUEUES.contains(&(version.major, version.minor)) {
+        told.push_str(" queues=fast");
+    }
+    if *accelerator == Accelerator::Kvm {
+        told.push_str(&format!(" board={}", keep(board::create(memory.file.bytes()).map_err(in_memory)?)));
+    }
     // Where it can't be opened (no such device, not root), the library tries the system call, and reports.
     if let Ok(device) = OpenOptions::new().read(true).write(true).open(Path::new(UFFD_DEVICE)) {
         told.push_str(&format!(" uffd={}", keep(device.into())));

@@ -12,15 +12,25 @@ pub(crate) struct ReportedMapping {
     pub offset: u64,
     /// The file's name, without what `/proc` adds: `vga.vram`.
     pub name: String,
+    /// KVM has a mapping of its own, so the processors' writes are only in its log.
+    pub is_logged: bool,
 }
 
 /// One line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Line {
     Loaded,
-    Failed { step: String, errno: i32 },
+    /// How many kinds of virtio queues QEMU saves in one step.
+    Queues(u32),
+    Failed {
+        step: String,
+        errno: i32,
+    },
     Tracked(ReportedMapping),
-    Untracked { mapping: ReportedMapping, errno: i32 },
+    Untracked {
+        mapping: ReportedMapping,
+        errno: i32,
+    },
 }
 
 const FORMAT_VERSION: &str = "1";
@@ -41,9 +51,10 @@ pub(crate) fn parse(line: &str) -> Option<Line> {
             let (step, errno) = rest.split_once(' ')?;
             Some(Line::Failed { step: step.to_owned(), errno: errno.parse().ok()? })
         }
-        "tracked" => {
+        "queues" => rest.parse().ok().map(Line::Queues),
+        "tracked" | "logged" => {
             let (numbers, name) = numbers::<5>(rest)?;
-            mapping(numbers, name).map(Line::Tracked)
+            Some(Line::Tracked(ReportedMapping { is_logged: kind == "logged", ..mapping(numbers, name)? }))
         }
         "untracked" => {
             let ([device, inode, start, bytes, offset, errno], name) = numbers::<6>(rest)?;
@@ -72,7 +83,7 @@ fn mapping([device, inode, start, bytes, offset]: [u64; 5], name: &str) -> Optio
     }
     let name = name.strip_prefix("/memfd:").unwrap_or(name);
     let name = name.strip_suffix(" (deleted)").unwrap_or(name).to_owned();
-    Some(ReportedMapping { file: FileId { device, inode }, start, bytes, offset, name })
+    Some(ReportedMapping { file: FileId { device, inode }, start, bytes, offset, name, is_logged: false })
 }
 
 #[cfg(test)]
@@ -92,7 +103,13 @@ mod tests {
             bytes: 0x0100_0000,
             offset: 0,
             name: "vga.vram".to_owned(),
+            is_logged: false,
         };
+        assert_eq!(parse("1 queues 2"), Some(Line::Queues(2)));
+        assert_eq!(
+            parse("1 logged 1 77 139637976727552 16777216 0 /memfd:vga.vram (deleted)"),
+            Some(Line::Tracked(ReportedMapping { is_logged: true, ..mapping.clone() }))
+        );
         assert_eq!(
             parse("1 tracked 1 77 139637976727552 16777216 0 /memfd:vga.vram (deleted)"),
             Some(Line::Tracked(mapping.clone()))

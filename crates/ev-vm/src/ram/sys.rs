@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::ptr::NonNull;
+use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64};
 
 use rustix::fs::{MemfdFlags, SealFlags};
 use rustix::mm::{Advice, MapFlags, ProtFlags};
@@ -100,6 +101,33 @@ impl GuestMapping {
     }
 }
 
+/// A type for which all bytes are valid, and which another process may change at any time.
+pub(crate) trait Atomic {}
+impl Atomic for AtomicU8 {}
+impl Atomic for AtomicU32 {}
+impl Atomic for AtomicU64 {}
+
+/// A file of numbers that another process has mapped too.
+#[derive(Debug)]
+pub(crate) struct SharedMapping(Mapped);
+
+impl SharedMapping {
+    /// Refuses a file that is shorter, or could become so.
+    pub(crate) fn new(file: &File, length: usize) -> io::Result<Self> {
+        if !is_sealed(file) || usize::try_from(file.metadata()?.len()).is_ok_and(|bytes| bytes < length) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Mapped::of_file(file, length, ProtFlags::READ.union(ProtFlags::WRITE)).map(Self)
+    }
+
+    pub(crate) fn atomics<T: Atomic>(&self, offset: usize, count: usize) -> &[T] {
+        let first = self.0.position(offset, count * size_of::<T>()).expect("the numbers are inside the mapping");
+        assert!(first.cast::<T>().is_aligned());
+        // SAFETY: aligned, within the mapping, and borrowed as this value is. `Atomic` promises the rest.
+        unsafe { std::slice::from_raw_parts(first.cast::<T>().as_ptr(), count) }
+    }
+}
+
 /// Memory of our own that is only taken from the system where it is written.
 #[derive(Debug)]
 pub(crate) struct Buffer(Mapped);
@@ -185,15 +213,19 @@ const PAGEMAP_SCAN: libc::Ioctl = 0xc060_6610;
 const PM_SCAN_WP_MATCHING: u64 = 1 << 0;
 const PM_SCAN_CHECK_WPASYNC: u64 = 1 << 1;
 const PAGE_IS_WRITTEN: u64 = 1 << 1;
+const PAGE_IS_PRESENT: u64 = 1 << 3;
+/// Also a page that the kernel is moving.
+const PAGE_IS_SWAPPED: u64 = 1 << 4;
 
 /// What to do with the written pages that are found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Find {
-    /// Find the first one only. For a guest under KVM this is far cheaper, as the kernel then does not take the range
-    /// out of the guest's second page tables.
-    First,
+    /// Only find them.
+    All,
     /// Find them all, and have the kernel note their next write.
     AllAndRearm,
+    /// The same for those that are mapped. No page table is made for the others, and a page that was swapped out is missed.
+    MappedAndRearm,
 }
 
 /// Finds the written pages of `start..end`. Returns how many places of `found` were filled and up to which address it
@@ -208,8 +240,9 @@ pub(crate) fn scan(
     end: u64,
     found: &mut [WrittenRange],
 ) -> io::Result<(usize, u64)> {
-    let (flags, max_pages) = match find {
-        Find::First => (PM_SCAN_CHECK_WPASYNC, 1),
+    let (flags, category_anyof_mask) = match find {
+        Find::All => (PM_SCAN_CHECK_WPASYNC, 0),
+        Find::MappedAndRearm => (PM_SCAN_WP_MATCHING | PM_SCAN_CHECK_WPASYNC, PAGE_IS_PRESENT | PAGE_IS_SWAPPED),
         Find::AllAndRearm => (PM_SCAN_WP_MATCHING | PM_SCAN_CHECK_WPASYNC, 0),
     };
     let size = u64::try_from(size_of::<ScanArgument>()).map_err(io::Error::other)?;
@@ -223,10 +256,10 @@ pub(crate) fn scan(
         walk_end: start,
         vector,
         vector_length,
-        max_pages,
+        max_pages: 0,
         category_inverted: 0,
         category_mask: PAGE_IS_WRITTEN,
-        category_anyof_mask: 0,
+        category_anyof_mask,
         return_mask: PAGE_IS_WRITTEN,
     };
     // SAFETY: the argument is a live structure of the layout that the kernel documents; it names a live slice of

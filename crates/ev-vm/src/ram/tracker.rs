@@ -13,23 +13,25 @@
 //! The command line of `ev-vm` has none of them: disks come over sockets, whose data QEMU's threads copy, and no device
 //! gives memory back. Whoever adds one must make it an obstacle to Level 3.
 
-use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::blocks::{Addresses, GuestMemory, PageNumber, TrackError};
+use super::board::{Board, GROUP_PAGES};
 use super::faults::FaultCounter;
+use super::kvm_log::KvmLog;
+use super::page_tables::PageTables;
 use super::staging::{Part, Staging};
-use super::sys::{Find, PAGE_BYTES_U64, WrittenRange, scan};
+use super::sys::{Find, PAGE_BYTES_U64};
 
 /// The piece of memory that a thread looks through at a time.
-const STRIPE_PAGES: u32 = (16 << 20) / 4096;
+const STRIPE_PAGES: u32 = GROUP_PAGES;
 /// Pages that are copied without asking other threads for help: in the pause that takes no longer than QEMU needs to save its devices,
 /// which it could not do meanwhile on a host with two processors that both copy.
 const PAGES_ALONE_MAX: u32 = 2_048;
-/// Ranges that one call of the kernel answers at most; there may be more calls.
-const RANGES_MAX: usize = 512;
+/// A pass that has taken this long asks other threads for help too.
+const TIME_ALONE_MAX: Duration = Duration::from_millis(1);
 
 /// Why a pass failed. Which pages were written is then not known any more.
 #[derive(Debug, thiserror::Error)]
@@ -70,6 +72,7 @@ pub enum Writes {
 pub struct PartlyDone {
     from_start: usize,
     from_end: usize,
+    has_begun: bool,
 }
 
 /// Written pages that were found and not copied. The kernel notes writes anew there, so these are lost unless
@@ -81,13 +84,36 @@ pub struct Found {
     pages: u32,
 }
 
+/// How written pages are found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tracking {
+    /// In all of QEMU's page tables. The guest is emulated.
+    Emulated,
+    /// In KVM's log, and in the few page tables that devices use. The time hardly grows with the memory.
+    KvmLog,
+    /// In KVM's log, and in all of QEMU's page tables, because Linux may swap or unmap the guest's memory.
+    KvmLogWithReclaim,
+    /// In all of QEMU's page tables, although the guest runs under KVM: its QEMU was started without the log.
+    KvmWithoutLog,
+}
+
+/// A part of the memory.
+#[derive(Debug, Clone, Copy)]
+enum Stripe {
+    Scanned(Addresses),
+    /// The group on the board that begins at this page.
+    Logged(PageNumber),
+}
+
 /// Looks which pages were written.
 #[derive(Debug)]
 pub struct RamTracker {
-    pagemap: File,
+    tables: PageTables,
+    log: Option<KvmLog>,
+    has_kvm: bool,
     faults: FaultCounter,
     memory: Arc<GuestMemory>,
-    stripes: Vec<Addresses>,
+    stripes: Vec<Stripe>,
 }
 
 impl RamTracker {
@@ -100,17 +126,35 @@ impl RamTracker {
             return Err(TrackError::LinuxLacksFix { release });
         }
         let memory = Arc::new(GuestMemory::of_process(pid)?);
-        let pagemap = File::open(format!("/proc/{pid}/pagemap")).map_err(|source| TrackError::Process { source })?;
-        let faults = FaultCounter::of_process(pid).map_err(|source| TrackError::Process { source })?;
-        let stripes = memory.addresses().iter().flat_map(stripes).collect();
-        let tracker = Self { pagemap, faults, memory, stripes };
+        let process = |source| TrackError::Process { source };
+        let unsupported = |step: &str, source| TrackError::Unsupported { step: step.to_owned(), source };
+        let tables = PageTables::of_process(pid).map_err(process)?;
+        let faults = FaultCounter::of_process(pid).map_err(process)?;
+        let (mut log, mut stripes) = (None, Vec::new());
+        if let Some((file, view)) = memory.log().map_err(process)? {
+            let opened = KvmLog::new(Board::open(file, view.pages).map_err(process)?, view, pid);
+            opened.start(&tables, &faults).map_err(|source| TrackError::Log { source })?;
+            stripes.extend(cut(&view).map(|group| Stripe::Logged(group.first)));
+            log = Some(opened);
+        }
+        stripes.extend(memory.addresses().iter().flat_map(cut).map(Stripe::Scanned));
+        let tracker = Self { tables, log, has_kvm: has_kvm(pid).map_err(process)?, faults, memory, stripes };
         // Said by the kernel itself: does it note writes there?
         tracker.arm().map_err(|error| match error {
-            PassError::Scan { source } | PassError::Copy { source } => {
-                TrackError::Unsupported { step: "PAGEMAP_SCAN".to_owned(), source }
-            }
+            PassError::Scan { source } | PassError::Copy { source } => unsupported("PAGEMAP_SCAN", source),
         })?;
         Ok(tracker)
+    }
+
+    /// How it finds written pages now.
+    #[must_use]
+    pub fn tracking(&self) -> Tracking {
+        match &self.log {
+            Some(log) if log.searches_all() => Tracking::KvmLogWithReclaim,
+            Some(_) => Tracking::KvmLog,
+            None if self.has_kvm => Tracking::KvmWithoutLog,
+            None => Tracking::Emulated,
+        }
     }
 
     /// The memory.
@@ -124,8 +168,8 @@ impl RamTracker {
     /// # Errors
     /// The kernel refuses.
     pub fn arm(&self) -> Result<(), PassError> {
-        let mut found = vec![WrittenRange::default(); RANGES_MAX];
-        self.stripes.iter().try_for_each(|stripe| self.written(*stripe, &mut found, |_, _| Ok(())))
+        self.begin(&mut PartlyDone::default())?;
+        self.stripes.iter().try_for_each(|stripe| self.written(*stripe, |_, _| {}))
     }
 
     /// Copies all pages that were written since the last pass.
@@ -147,24 +191,22 @@ impl RamTracker {
         deadline: Option<Instant>,
     ) -> Result<PassReport, PassError> {
         let start = Instant::now();
+        self.begin(at)?;
         let left = Mutex::new(at.from_start..self.stripes.len().saturating_sub(at.from_end));
         let (parts, places) = staging.split();
         let Some((own, helpers)) = parts.split_first_mut() else { return Ok(PassReport::default()) };
         let copy = |part: &mut Part, index: usize| -> Result<u32, PassError> {
-            let mut found = [WrittenRange::default(); RANGES_MAX];
-            let mut pages = 0;
             let Some(stripe) = self.stripes.get(index) else { return Ok(0) };
-            self.written(*stripe, &mut found, |first, count| {
-                pages += count;
-                part.copy(&self.memory, places, first, count).map_err(|source| PassError::Copy { source })
-            })?;
-            Ok(pages)
+            let mut runs = Vec::new();
+            self.written(*stripe, |first, count| runs.push((first, count)))?;
+            let copy = |(first, count)| part.copy(&self.memory, places, first, count).map(|()| count);
+            runs.into_iter().map(copy).sum::<io::Result<u32>>().map_err(|source| PassError::Copy { source })
         };
         let in_time = || deadline.is_none_or(|deadline| Instant::now() < deadline);
         // Not more than one stripe at a time, so that a thread that comes later finds work. Helpers begin at the end: so each thread
         // mostly has the same pages as in the last pass.
-        let first = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
-        let last = || left.lock().unwrap_or_else(PoisonError::into_inner).next_back();
+        let first = || left.lock().unwrap_or_else(PoisonError::into_inner).find(|index| self.may_have_written(*index));
+        let last = || left.lock().unwrap_or_else(PoisonError::into_inner).rfind(|index| self.may_have_written(*index));
         let pages = std::thread::scope(|scope| {
             let (copy, last, in_time) = (&copy, &last, &in_time);
             let mut idle = helpers.iter_mut();
@@ -172,8 +214,8 @@ impl RamTracker {
             let mut pages = 0;
             while let Some(index) = first() {
                 pages += copy(own, index)?;
-                // Looking is not faster with more threads, copying is; to begin one takes as long as to copy some pages.
-                if pages > PAGES_ALONE_MAX {
+                // To begin a thread takes as long as to copy some pages.
+                if pages > PAGES_ALONE_MAX || self.log.is_none() && start.elapsed() > TIME_ALONE_MAX {
                     running.extend(idle.by_ref().map(|part| {
                         let mut indices = std::iter::from_fn(move || if in_time() { last() } else { None });
                         scope.spawn(move || indices.try_fold(0, |pages, index| Ok(pages + copy(part, index)?)))
@@ -190,7 +232,7 @@ impl RamTracker {
             Ok(pages)
         })?;
         let left = left.into_inner().unwrap_or_else(PoisonError::into_inner);
-        *at = PartlyDone { from_start: left.start, from_end: self.stripes.len().saturating_sub(left.end) };
+        *at = PartlyDone { from_start: left.start, from_end: self.stripes.len().saturating_sub(left.end), ..*at };
         Ok(PassReport { pages, time: start.elapsed() })
     }
 
@@ -201,14 +243,13 @@ impl RamTracker {
     /// As of [`Self::copy_written`].
     pub fn find_written(&self, at: &mut PartlyDone, time: Duration) -> Result<Found, PassError> {
         let start = Instant::now();
-        let mut ranges = [WrittenRange::default(); RANGES_MAX];
         let mut found = Found::default();
-        while found.pages <= PAGES_ALONE_MAX && start.elapsed() < time && !self.is_over(*at) {
+        // KVM's log is better read while QEMU saves its devices.
+        while self.log.is_none() && found.pages <= PAGES_ALONE_MAX && start.elapsed() < time && !self.is_over(*at) {
             let Some(stripe) = self.stripes.get(at.from_start) else { break };
-            self.written(*stripe, &mut ranges, |first, count| {
+            self.written(*stripe, |first, count| {
                 found.runs.push((first, count));
                 found.pages += count;
-                Ok(())
             })?;
             at.from_start += 1;
         }
@@ -252,45 +293,64 @@ impl RamTracker {
         Ok(if self.now()? == instant { Writes::None } else { Writes::Possible })
     }
 
-    /// The same where the guest's processors ran since `instant`, or a part of the time. On a host with swap it is never sure.
+    /// The same where the guest's processors ran since `instant`, or a part of the time. On a host with swap it is never sure, nor with KVM's log.
     ///
     /// # Errors
     /// The process is gone.
     pub fn processors_writes_since(&self, instant: FaultCount) -> io::Result<Writes> {
-        if self.faults.may_swap()? { Ok(Writes::Possible) } else { self.writes_since(instant) }
+        if self.log.is_some() || self.faults.may_swap()? { Ok(Writes::Possible) } else { self.writes_since(instant) }
+    }
+
+    /// Whether a pass over a resting guest can spare the pause its own. With KVM's log, the pause always has one.
+    #[must_use]
+    pub fn can_skip_after_rest(&self) -> bool {
+        self.log.is_none()
+    }
+
+    /// Keeps later passes short. The guest must be stopped.
+    ///
+    /// # Errors
+    /// As of [`Self::copy_written`].
+    pub fn tidy_up(&self) -> Result<(), PassError> {
+        let freed = self.log.iter().try_for_each(|log| log.free_tables(&self.tables, &self.faults));
+        freed.map_err(|source| PassError::Scan { source })
+    }
+
+    fn begin(&self, at: &mut PartlyDone) -> Result<(), PassError> {
+        match &self.log {
+            Some(log) if !std::mem::replace(&mut at.has_begun, true) => {
+                log.collect(&self.tables, &self.faults).map_err(|source| PassError::Scan { source })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn may_have_written(&self, index: usize) -> bool {
+        match (self.stripes.get(index), &self.log) {
+            (Some(Stripe::Logged(group)), Some(log)) => log.board.may_have(*group),
+            _ => true,
+        }
     }
 
     /// Calls `each` with the runs of written pages in a stripe, after the kernel has begun to note writes anew there.
-    fn written(
-        &self,
-        stripe: Addresses,
-        found: &mut [WrittenRange],
-        mut each: impl FnMut(PageNumber, u32) -> Result<(), PassError>,
-    ) -> Result<(), PassError> {
-        let scan_error = |source| PassError::Scan { source };
-        let odd = || scan_error(io::ErrorKind::InvalidData.into());
-        let end = stripe.start + u64::from(stripe.pages) * PAGE_BYTES_U64;
-        let (count, _) = scan(&self.pagemap, Find::First, stripe.start, end, found).map_err(scan_error)?;
-        let Some(first) = found.get(..count).and_then(<[_]>::first) else { return Ok(()) };
-        let mut from = first.start;
-        while from < end {
-            let (count, reached) = scan(&self.pagemap, Find::AllAndRearm, from, end, found).map_err(scan_error)?;
-            for range in found.get(..count).ok_or_else(odd)? {
-                let within = range.start.checked_sub(stripe.start).ok_or_else(odd)? / PAGE_BYTES_U64;
-                let pages = range.end.checked_sub(range.start).ok_or_else(odd)? / PAGE_BYTES_U64;
-                let first = u32::try_from(within).ok().and_then(|within| stripe.first.0.checked_add(within));
-                each(PageNumber(first.ok_or_else(odd)?), u32::try_from(pages).map_err(|_| odd())?)?;
+    fn written(&self, stripe: Stripe, each: impl FnMut(PageNumber, u32)) -> Result<(), PassError> {
+        let found = match stripe {
+            Stripe::Scanned(part) if self.has_kvm => self.tables.runs_sparing_kvm(part, each),
+            Stripe::Scanned(part) => self.tables.runs(part, Find::AllAndRearm, each),
+            Stripe::Logged(group) => {
+                self.log.as_ref().map(|log| log.board.take(group, each)).ok_or_else(|| io::ErrorKind::NotFound.into())
             }
-            if reached <= from {
-                return Err(odd());
-            }
-            from = reached;
-        }
-        Ok(())
+        };
+        found.map_err(|source| PassError::Scan { source })
     }
 }
 
-fn stripes(addresses: &Addresses) -> impl Iterator<Item = Addresses> + use<> {
+fn has_kvm(pid: u32) -> io::Result<bool> {
+    let mut files = std::fs::read_dir(format!("/proc/{pid}/fd"))?.flatten();
+    Ok(files.any(|file| std::fs::read_link(file.path()).is_ok_and(|target| target.as_os_str() == "anon_inode:kvm-vm")))
+}
+
+fn cut(addresses: &Addresses) -> impl Iterator<Item = Addresses> + use<> {
     let whole = *addresses;
     let count = whole.pages.div_ceil(STRIPE_PAGES);
     (0..count).map(move |index| {
