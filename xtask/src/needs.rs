@@ -37,7 +37,7 @@ const WITH_VLANS: [&str; 4] = [
 
 /// How the names of the tests begin that track a guest's memory. Of the scenarios, it has only those that each change must pass:
 /// `--all` refuses an older Linux.
-const WITH_TRACKING: [&str; 18] = [
+const WITH_TRACKING: [&str; 19] = [
     "candidacy::a_host_without_the_tracking_library",
     "candidacy::another_qemu",
     "candidacy::level_3_is_offered",
@@ -52,6 +52,7 @@ const WITH_TRACKING: [&str; 18] = [
     "hardware::a_guest_moves",
     "level3::a_",
     "moves::a_move_is_refused",
+    "queues::",
     "ram::a_guest_that_writes",
     "ram::a_host_is_tried",
     "ram::a_trial_guest",

@@ -1,7 +1,7 @@
 //! Measures how long a guest (TCG, 2 vCPUs) stands still for a checkpoint. One JSON object a line on standard output.
 //!
-//! `pause [--qemu10] [--checkpoints N] GIB/TOUCHED_MIB/DIRTY_PAGES …`: memory size, memory that the guest has written at
-//! least once, pages that it writes in each epoch of 50 ms.
+//! `pause [--qemu10] [--checkpoints N] GIB/TOUCHED_MIB/DIRTY_PAGES[/DISKS] …`: memory size, memory that the guest has written at
+//! least once, pages that it writes in each epoch of 50 ms, and idle disks.
 
 #[allow(dead_code, reason = "the tests use the rest")]
 #[path = "../tests/support/mod.rs"]
@@ -26,6 +26,7 @@ struct Case {
     gib: u32,
     touched_mib: u32,
     dirty_pages: u32,
+    disks: u32,
 }
 
 #[tokio::main]
@@ -41,9 +42,9 @@ async fn main() {
     let (qemu, machine) = if newest.is_some() { machines.pop() } else { machines.drain(..).next() }.expect("a QEMU");
     for argument in &arguments {
         let numbers: Vec<u32> = argument.split('/').map(|number| number.parse().expect("a number")).collect();
-        let [gib, touched_mib, dirty_pages] = numbers[..] else { panic!("GIB/TOUCHED_MIB/DIRTY_PAGES") };
+        let [gib, touched_mib, dirty_pages, ..] = numbers[..] else { panic!("GIB/TOUCHED_MIB/DIRTY_PAGES") };
         let qemu = qemu.clone();
-        let case = Case { gib, touched_mib, dirty_pages };
+        let case = Case { gib, touched_mib, dirty_pages, disks: numbers.get(3).copied().unwrap_or(0) };
         // A task of its own, as in the product: the main one would be woken from another thread each time.
         tokio::spawn(async move { measure(&qemu, machine, &case, checkpoints).await }).await.unwrap();
     }
@@ -58,7 +59,8 @@ async fn measure(qemu: &Qemu, machine: &str, case: &Case, checkpoints: usize) {
     if case.dirty_pages > 0 {
         parameters.push_str(&format!("ev.dirty={}/{}", case.dirty_pages, EPOCH.as_millis()));
     }
-    let spec = tiny(&folders, machine, case.gib * 1024, &parameters);
+    let mut spec = tiny(&folders, machine, case.gib * 1024, &parameters);
+    let _servers = folders.add_disks(&mut spec, usize::try_from(case.disks).unwrap()).await;
     let guest = Ending(Guest::start(qemu, &tcg(), &spec).await.unwrap());
     until_said(&folders, "ready on port").await;
     let mut capture = Capture::start(&guest, threads()).unwrap();
@@ -102,9 +104,9 @@ async fn measure(qemu: &Qemu, machine: &str, case: &Case, checkpoints: usize) {
         of("epoch_pages", taken.iter().map(|(_, _, pages, _)| f64::from(u32::try_from(*pages).unwrap())).collect()),
     ];
     let looked = taken.iter().filter(|(.., looked)| *looked).count();
-    let Case { gib, touched_mib, dirty_pages } = case;
+    let Case { gib, touched_mib, dirty_pages, disks } = case;
     println!(
-        "{{\"machine\":\"{machine}\",\"gib\":{gib},\"touched_mib\":{touched_mib},\"dirty_pages\":{dirty_pages},\"looked\":{looked},{}}}",
+        "{{\"machine\":\"{machine}\",\"gib\":{gib},\"touched_mib\":{touched_mib},\"dirty_pages\":{dirty_pages},\"disks\":{disks},\"looked\":{looked},{}}}",
         fields.join(",")
     );
 }

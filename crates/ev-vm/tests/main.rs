@@ -7,6 +7,8 @@ mod ends;
 mod guest;
 mod isolation;
 mod kvm;
+mod kvm_log;
 mod qmp;
+mod queues;
 mod ram;
 mod support;

@@ -1,6 +1,7 @@
 //! What the tests with a real QEMU share: folders, a disk server, a guest of one sector that obeys its serial port.
 
 pub mod checkpoints;
+pub mod firmware;
 pub mod tracked;
 
 use std::os::unix::fs::PermissionsExt;
@@ -79,6 +80,31 @@ impl Folders {
         let path = self.paths.library("kernel");
         std::fs::write(&path, assemble(&self.paths.state_dir, "kernel.s", "0x100000")).unwrap();
         path
+    }
+
+    /// Disk 0 has random bytes, and boots a program that reads them again and again.
+    pub async fn serve_disk_reader(&self) -> DiskServer {
+        let disk = self.boot_disk();
+        let mut bytes = assemble(&self.paths.state_dir, "disk_reader.s", "0x7c00");
+        let mut state = 1_u64;
+        bytes.resize_with(usize::try_from(DISK_BYTES).unwrap(), || {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state.to_be_bytes()[0]
+        });
+        std::fs::write(&disk, bytes).unwrap();
+        DiskServer::start(&disk, &self.paths.nbd(0)).await
+    }
+
+    /// Gives the guest so many further empty disks.
+    pub async fn add_disks(&self, spec: &mut GuestSpec, count: usize) -> Vec<DiskServer> {
+        let mut servers = Vec::new();
+        for place in spec.disks.len()..spec.disks.len() + count {
+            let file = self.paths.state_dir.join(format!("empty-{place}"));
+            std::fs::File::create(&file).unwrap().set_len(DISK_BYTES).unwrap();
+            servers.push(DiskServer::start(&file, &self.paths.nbd(place)).await);
+            spec.disks.push(self.disk(place, Bus::Root));
+        }
+        servers
     }
 
     pub fn spec(&self, machine: &str) -> GuestSpec {
