@@ -12,6 +12,7 @@ fn what_was_seen_is_never_undone_and_memory_and_disks_are_of_one_epoch() {
     eprintln!("{total:?}");
     if all_are_run() {
         assert!(total.takeovers > schedules / 10, "the faults do not bite: {total:?}");
+        assert!(total.rescued > total.takeovers / 10, "the standby hardly sends frames again: {total:?}");
         assert!(total.frozen_takeovers > schedules / 50, "the faults do not bite: {total:?}");
         assert!(total.hangs > schedules / 50, "the standby's storage does not hang: {total:?}");
         assert!(total.simplex > schedules / 5, "the faults do not bite: {total:?}");

@@ -19,6 +19,7 @@
 //! - If the standby is given up, output waits for a record without it. From then on nobody can take over from its memory.
 
 mod clocks;
+mod last_frames;
 mod pace;
 mod primary;
 mod room;
@@ -31,6 +32,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 pub use clocks::PartnerClock;
+pub use last_frames::LastFrames;
 pub use pace::{Pace, PaceLimits};
 pub use primary::{Action, Event, Output, Phase, Primary, Proposal, Standing};
 pub use room::{cached_pages, checkpoints_mib};

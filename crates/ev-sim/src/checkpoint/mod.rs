@@ -7,6 +7,7 @@
 //! - It goes on from memory and disks of one and the same epoch.
 //! - A number that was released late by the old side is one that the new side has as well.
 //! - What was flushed and released is on the standby's storage durably.
+//! - A standby sends only frames again that the guest had sent in the state from which it goes on.
 //! - Free output and a standby that can go on exclude each other.
 //! - When the faults end, the pair is protected again and output flows.
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ev_core::checkpoint::{Epoch, Session, Standby, StandbyAction, StandbyEvent};
+use ev_core::checkpoint::{Epoch, LastFrames, Session, Standby, StandbyAction, StandbyEvent};
 use ev_core::ids::DiskId;
 use uuid::Uuid;
 
@@ -48,6 +48,9 @@ pub struct Peer {
     /// Went on: with what memory.
     pub went_on: Option<u64>,
     pub cannot_go_on: bool,
+    /// The numbers in the guest's last frames, and those of them that it sent again when it went on.
+    frames: LastFrames<u64>,
+    pub repeated: Vec<u64>,
 }
 
 /// What it sends back.
@@ -71,7 +74,7 @@ impl Peer {
     }
 
     pub fn begin(&mut self, session: Session) -> Answers {
-        self.session = Some(session);
+        (self.session, self.frames) = (Some(session), LastFrames::default());
         self.tell(StandbyEvent::Begin { session, disks: DISKS.into_iter().collect::<BTreeSet<_>>() })
     }
 
@@ -80,6 +83,13 @@ impl Peer {
             self.memory_staged.insert(epoch, value);
         }
         self.tell(StandbyEvent::MemoryStaged { session, epoch })
+    }
+
+    pub fn frames(&mut self, session: Session, epoch: Epoch, values: Vec<u64>) -> Answers {
+        if self.session == Some(session) {
+            self.frames.note(epoch, values);
+        }
+        Vec::new()
     }
 
     pub fn disk(&mut self, session: Session, part: DiskPart) -> Answers {
@@ -140,7 +150,10 @@ impl Peer {
                 self.work.push(Work::Disk { index, epoch });
             }
             StandbyAction::ApplyMemory { epoch } => self.work.push(Work::Memory { epoch }),
-            StandbyAction::GoOn { .. } => self.went_on = Some(self.memory),
+            StandbyAction::GoOn { epoch } => {
+                self.went_on = Some(self.memory);
+                self.repeated = std::mem::take(&mut self.frames).to_repeat(epoch);
+            }
             StandbyAction::CannotGoOn => self.cannot_go_on = true,
             StandbyAction::Confirm { .. } | StandbyAction::Refuse { .. } => return false,
         }

@@ -1,5 +1,6 @@
 //! One schedule: the active host, its guest, the standby, the links between them, and the pool's record.
 
+mod checks;
 mod hanging;
 
 use std::collections::VecDeque;
@@ -34,6 +35,8 @@ pub struct Summary {
     pub simplex: u64,
     pub frozen_takeovers: u64,
     pub hangs: u64,
+    /// Takeovers that sent a frame which the old host had not let out.
+    pub rescued: u64,
 }
 
 impl Summary {
@@ -43,6 +46,7 @@ impl Summary {
         self.simplex += other.simplex;
         self.frozen_takeovers += other.frozen_takeovers;
         self.hangs += other.hangs;
+        self.rescued += other.rescued;
     }
 }
 
@@ -67,9 +71,10 @@ impl Record {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 enum Message {
     Begin(Session),
+    Frames(Session, Epoch, Vec<u64>),
     Clock(Session, Instant),
     Memory { session: Session, epoch: Epoch, value: u64 },
     Disk(Session, DiskPart),
@@ -343,16 +348,13 @@ impl World {
 
     fn deliver_to_peer(&mut self) {
         for lane in 0..self.to_peer.len() {
-            while let Some((at, message)) = self.to_peer[lane].front().copied() {
-                if at > self.now_ms {
-                    break;
-                }
-                self.to_peer[lane].pop_front();
+            while let Some((_, message)) = self.to_peer[lane].pop_front_if(|(at, _)| *at <= self.now_ms) {
                 if !self.peer_up {
                     continue;
                 }
                 let answers = match message {
                     Message::Begin(session) => self.peer.begin(session),
+                    Message::Frames(session, epoch, values) => self.peer.frames(session, epoch, values),
                     Message::Clock(session, reading) => self.peer.tell(StandbyEvent::Clock { session, reading }),
                     Message::Memory { session, epoch, value } => self.peer.memory(session, epoch, value),
                     Message::Disk(session, part) => self.peer.disk(session, part),
@@ -477,6 +479,8 @@ impl World {
                 self.output = Output::Through(Epoch::NONE);
             }
             self.send(0, Message::Memory { session, epoch, value: self.counter });
+            let values = self.held.iter().filter(|frame| frame.epoch == epoch).map(|frame| frame.value);
+            self.send(CLOCK_LANE, Message::Frames(session, epoch, values.collect()));
             for index in 0..DISKS.len() {
                 let part = DiskPart { index, epoch, value: self.counter, flushed };
                 self.send(1 + index, Message::Disk(session, part));
@@ -536,62 +540,6 @@ impl World {
             }
             self.held.pop_front();
             self.see(frame);
-        }
-    }
-
-    fn see(&mut self, frame: Frame) {
-        self.seen = self.seen.max(frame.value);
-        self.seen_flushed = self.seen_flushed.max(frame.flushed);
-        if let Some(memory) = self.peer.went_on
-            && frame.value > memory
-        {
-            self.fail("the old side lets something be seen that the new side has never done");
-        }
-        if self.went_on_at_ms.is_some_and(|at| self.now_ms - at > LATE_MS) {
-            self.fail("the old side lets a frame out long after the guest went on elsewhere");
-        }
-        let durable = self.peer.replicas.iter().map(|replica| replica.durable).min().unwrap_or_default();
-        let held_back = matches!(self.output, Output::Through(_));
-        if held_back
-            && self.record.names_standby
-            && self.peer_up
-            && self.peer.session == self.session
-            && durable < frame.flushed
-        {
-            self.fail("a flush was released that is not durable on the standby");
-        }
-    }
-
-    fn check_takeover(&mut self) {
-        let Some(memory) = self.peer.went_on else {
-            if self.peer.cannot_go_on && self.lived_since_named {
-                self.fail("the record names a standby that has nothing to go on from");
-            }
-            if self.peer.cannot_go_on {
-                self.takeover_at_ms = None;
-            }
-            return;
-        };
-        self.takeover_at_ms = None;
-        self.went_on_at_ms = Some(self.now_ms);
-        self.summary.takeovers += 1;
-        if memory < self.seen {
-            self.fail(&format!("{} was seen, and the guest goes on from {memory}", self.seen));
-        }
-        if self.peer.replicas.iter().any(|replica| replica.value != memory) {
-            self.fail(&format!("disks {:?} with the memory of {memory}", self.peer.replicas));
-        }
-    }
-
-    fn check_end(&self) {
-        if self.record.moved || self.life == Life::Dead {
-            return;
-        }
-        if self.engine.phase() != Phase::Protected {
-            self.fail("long after the last fault the pair is not protected");
-        }
-        if self.held.len() > 150 {
-            self.fail("long after the last fault output does not flow");
         }
     }
 }
