@@ -16,6 +16,7 @@
 //! also releases all earlier turns.
 
 mod delay;
+mod last;
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -27,6 +28,7 @@ use ev_engines::checkpoint::Epoch;
 
 use crate::gate::FrameGate;
 use delay::Delays;
+use last::Last;
 
 pub use delay::{AddedDelay, DELAYS_MAX};
 
@@ -81,6 +83,7 @@ pub struct OutputHold {
     on_waiting: OnceLock<OnWaiting>,
     while_heard: OnceLock<Box<dyn FrameGate>>,
     delays: Mutex<Delays>,
+    last: Mutex<Last>,
 }
 
 /// The state that the Availability Manager changes. The pumps do not need it.
@@ -221,6 +224,13 @@ impl OutputHold {
         control.mode == Mode::Held && self.told.load(Ordering::SeqCst) >= control.turn(epoch)
     }
 
+    /// Copies of the newest TCP frames that the guest sent in this epoch or before. Each frame is returned once.
+    #[must_use]
+    pub fn take_last_frames(&self, epoch: Epoch) -> Vec<Box<[u8]>> {
+        let turn = Turn(self.control().turn(epoch));
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).take_through(turn)
+    }
+
     /// The frames that are held now.
     #[must_use]
     pub fn waiting(&self) -> Waiting {
@@ -265,7 +275,8 @@ impl OutputHold {
     }
 
     /// Notes that a frame of this turn waits for its epoch. Calls the callback if the frame is the first one.
-    pub(crate) fn note_waits(&self, turn: Turn) {
+    pub(crate) fn note_waits(&self, turn: Turn, frame: &[u8]) {
+        self.last.lock().unwrap_or_else(PoisonError::into_inner).note(turn, frame);
         if self.told.fetch_max(turn.0, Ordering::SeqCst) < turn.0
             && let Some(callback) = self.on_waiting.get()
         {

@@ -31,5 +31,5 @@ pub use link_watch::{LinkState, LinkWatch, WatchedLink};
 pub use links::{Links, LinksError, has_address};
 pub use ping::Ping;
 pub use ports::{FoundPort, TUNNEL_PORT, TunnelEnd};
-pub use pump::{NicPump, NicPumpSpec, PumpCounters};
+pub use pump::{Continued, NicPump, NicPumpSpec, PumpCounters};
 pub use tap::{Tap, TapError};

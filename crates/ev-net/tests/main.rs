@@ -2,6 +2,7 @@
 
 mod hold;
 mod hold_race;
+mod kept;
 mod links;
 mod ping;
 mod ports;

@@ -12,6 +12,7 @@
 
 mod counters;
 mod held;
+mod kept;
 mod outbound;
 mod stream;
 mod thread;
@@ -23,8 +24,10 @@ use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
+use std::time::Instant;
 
 use ev_types::ids::MacAddress;
 use rustix::event::EventfdFlags;
@@ -33,9 +36,11 @@ use crate::gate::FrameGate;
 use crate::hold::OutputHold;
 use crate::tap::Tap;
 use counters::Shared;
+use kept::Stage;
 
 pub use counters::PumpCounters;
 pub use held::HELD_BYTES_MAX;
+pub use kept::Continued;
 pub use outbound::Outbound;
 
 /// The settings of a pump.
@@ -63,6 +68,8 @@ pub struct NicPumpSpec {
 pub struct NicPump {
     shared: Arc<Shared>,
     end: Arc<OwnedFd>,
+    verdicts: Arc<OwnedFd>,
+    stages: Sender<Stage>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -78,14 +85,45 @@ impl NicPump {
     /// # Errors
     /// The kernel gives no thread or no descriptor.
     pub fn start(spec: NicPumpSpec) -> io::Result<Self> {
+        Self::start_at(spec, Stage::Running)
+    }
+
+    /// Starts the thread on a standby. It sends nothing, and keeps the frames that arrive for the guest. At a takeover, call
+    /// [`Self::connect`] and then [`Self::deliver`].
+    ///
+    /// # Errors
+    /// The kernel gives no thread or no descriptor.
+    pub fn start_keeping(spec: NicPumpSpec) -> io::Result<Self> {
+        Self::start_at(spec, Stage::Keeping)
+    }
+
+    /// Connects to the QEMU that is about to continue the guest.
+    pub fn connect(&self) {
+        self.advance(Stage::Connecting);
+    }
+
+    /// The guest runs. As soon as the gate is open, its last frames leave again, and it gets those that were kept.
+    pub fn deliver(&self, continued: Continued) {
+        self.advance(Stage::Delivering(Instant::now(), continued));
+    }
+
+    fn advance(&self, stage: Stage) {
+        // Both fail only if the thread has ended, or is awake already.
+        let _ = self.stages.send(stage);
+        let _ = rustix::io::write(&self.verdicts, &1_u64.to_ne_bytes());
+    }
+
+    fn start_at(spec: NicPumpSpec, stage: Stage) -> io::Result<Self> {
         let shared = Arc::new(Shared { learned: Mutex::new(BTreeSet::new()), ..Shared::default() });
         let end = Arc::new(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
         let name = spec.name.clone();
         let verdicts = Arc::new(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
         spec.hold.register(&verdicts);
-        let pump = thread::Pump::new(spec, Arc::clone(&shared), thread::Orders { end: Arc::clone(&end), verdicts });
+        let (stages, next_stages) = channel();
+        let orders = thread::Orders { end: Arc::clone(&end), verdicts: Arc::clone(&verdicts), stages: next_stages };
+        let pump = thread::Pump::new(spec, Arc::clone(&shared), orders, stage);
         let thread = std::thread::Builder::new().name(name).spawn(move || pump.run())?;
-        Ok(Self { shared, end, thread: Some(thread) })
+        Ok(Self { shared, end, verdicts, stages, thread: Some(thread) })
     }
 
     /// The number of frames and bytes that were carried, held or dropped.

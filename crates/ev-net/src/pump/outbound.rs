@@ -49,8 +49,17 @@ impl Outbound {
         add(&self.shared.held_bytes, frame.len());
         self.hold.note_kept(frame.len());
         if verdict == Verdict::Wait {
-            self.hold.note_waits(read.turn);
+            self.hold.note_waits(read.turn, frame);
         }
+    }
+
+    pub(super) fn is_gate_open(&self) -> bool {
+        self.gate.is_open()
+    }
+
+    /// Sends a frame that the guest sent on its old host, as the gate decides. The checkpoint from which it continues includes the frame.
+    pub(super) fn repeat(&self, frame: &[u8]) {
+        self.obey(Verdict::AskGate, frame);
     }
 
     /// Whether there is room to hold the frames in this number of bytes from QEMU.

@@ -7,6 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use ev_types::ids::MacAddress;
@@ -15,6 +16,7 @@ use rustix::io::Errno;
 
 use super::NicPumpSpec;
 use super::counters::{Shared, add};
+use super::kept::{GATE_TIME_MAX, KeptFrames, Stage};
 use super::outbound::{Outbound, WhatWasRead};
 use super::stream::{FRAME_BYTES_MAX, FrameReader, FrameWriter, READ_BYTES_MAX};
 use crate::hold::OutputHold;
@@ -27,6 +29,8 @@ const BATCH_FRAMES_MAX: usize = 64;
 const LET_GO_FRAMES_MAX: usize = 1024;
 /// Pause between two attempts to connect to QEMU. It is short, so that a guest has its network soon after its start.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(50);
+/// How often the gate is asked after a takeover, until it is open.
+const GATE_INTERVAL: Duration = Duration::from_millis(1);
 /// Pause after an error that can repeat at once, so that the thread does not keep a processor busy.
 const TROUBLE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -48,6 +52,8 @@ pub(super) struct Pump {
     outbound: Outbound,
     learned: Learned,
     frame: Box<[u8]>,
+    stage: Stage,
+    kept: KeptFrames,
 }
 
 /// Descriptors by which other threads wake the pump's thread.
@@ -56,6 +62,8 @@ pub(super) struct Orders {
     pub end: Arc<OwnedFd>,
     /// Readable when held frames may be able to leave, or must be dropped.
     pub verdicts: Arc<OwnedFd>,
+    /// Looked at when `verdicts` was readable.
+    pub stages: Receiver<Stage>,
 }
 
 /// The reasons for which the thread has woken up.
@@ -68,7 +76,7 @@ struct Ready {
 }
 
 impl Pump {
-    pub(super) fn new(spec: NicPumpSpec, shared: Arc<Shared>, orders: Orders) -> Self {
+    pub(super) fn new(spec: NicPumpSpec, shared: Arc<Shared>, orders: Orders, stage: Stage) -> Self {
         let NicPumpSpec { name, socket, connect, tap, mac, gate, hold } = spec;
         let outbound = Outbound::new(tap.clone(), gate, Arc::clone(&hold), Arc::clone(&shared));
         Self {
@@ -88,14 +96,17 @@ impl Pump {
             outbound,
             learned: Learned::default(),
             frame: vec![0; FRAME_BYTES_MAX].into_boxed_slice(),
+            stage,
+            kept: KeptFrames::default(),
         }
     }
 
     pub(super) fn run(mut self) {
         loop {
-            if self.qemu.is_none() {
+            if self.qemu.is_none() && !matches!(self.stage, Stage::Keeping) {
                 self.connect();
             }
+            self.deliver();
             let ready = match self.wait() {
                 Ok(ready) => ready,
                 Err(error) => {
@@ -109,6 +120,9 @@ impl Pump {
             }
             if ready.verdicts {
                 self.hear_verdicts();
+                if let Some(stage) = self.orders.stages.try_iter().last() {
+                    self.stage = stage;
+                }
             }
             self.outbound.let_go(LET_GO_FRAMES_MAX);
             if ready.qemu_read {
@@ -123,10 +137,35 @@ impl Pump {
         }
     }
 
+    /// After a takeover: ends the keeping when the guest's answers can leave, and passes the kept frames on.
+    fn deliver(&mut self) {
+        if let Stage::Delivering(began, continued) = &self.stage
+            && (self.qemu.is_some() && self.outbound.is_gate_open() || began.elapsed() >= GATE_TIME_MAX)
+        {
+            let own = continued.last_frames.iter().filter(|frame| frame.get(6..12) == Some(&self.mac.0));
+            own.for_each(|frame| self.outbound.repeat(frame));
+            // Without QEMU, they would be stale by the time that it is there.
+            self.kept.forget_before(if self.qemu.is_some() { continued.since } else { Instant::now() });
+            self.stage = Stage::Running;
+        }
+        while self.is_running()
+            && self.writer.has_room()
+            && let Some(frame) = self.kept.pop()
+        {
+            self.writer.push(&frame);
+            add(&self.shared.received_frames, 1);
+            add(&self.shared.received_bytes, frame.len());
+        }
+    }
+
+    fn is_running(&self) -> bool {
+        matches!(self.stage, Stage::Running)
+    }
+
     fn wait(&self) -> io::Result<Ready> {
         let mut qemu_flags = PollFlags::empty();
         // If there is no room to hold more frames, the pump does not read from QEMU, and frames wait there.
-        qemu_flags.set(PollFlags::IN, self.outbound.has_room(READ_BYTES_MAX));
+        qemu_flags.set(PollFlags::IN, self.is_running() && self.outbound.has_room(READ_BYTES_MAX));
         qemu_flags.set(PollFlags::OUT, !self.writer.waiting().is_empty());
         // If QEMU does not read, frames wait in the TAP's queue.
         let tap_flags = if self.writer.has_room() { PollFlags::IN } else { PollFlags::empty() };
@@ -141,6 +180,8 @@ impl Pump {
         fds.extend(asked.map(|qemu| PollFd::new(qemu, qemu_flags)));
         let timeout = match &self.qemu {
             _ if self.outbound.can_let_go() => Some(Duration::ZERO),
+            _ if matches!(self.stage, Stage::Delivering(..)) => Some(GATE_INTERVAL),
+            _ if matches!(self.stage, Stage::Keeping) => None,
             Some(_) => None,
             None => Some(self.next_connect.saturating_duration_since(Instant::now())),
         };
@@ -199,6 +240,7 @@ impl Pump {
         self.qemu = None;
         self.reader.clear();
         self.writer.clear();
+        self.kept = KeptFrames::default();
         self.shared.connected.store(false, Ordering::Relaxed);
         tracing::debug!(nic = self.name, "lost the connection to QEMU");
     }
@@ -250,7 +292,11 @@ impl Pump {
             if self.learned.note_received(self.mac, frame) {
                 self.shared.set_learned(self.learned.addresses());
             }
-            if self.qemu.is_some() {
+            if !self.is_running() || !self.kept.is_empty() {
+                if frame.starts_with(&self.mac.0) {
+                    self.kept.push(Instant::now(), frame);
+                }
+            } else if self.qemu.is_some() {
                 self.writer.push(frame);
                 add(&self.shared.received_frames, 1);
                 add(&self.shared.received_bytes, bytes);

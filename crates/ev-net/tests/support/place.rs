@@ -66,10 +66,14 @@ impl Place {
     }
 
     pub fn pump(&self) -> NicPump {
+        NicPump::start(self.spec()).unwrap()
+    }
+
+    pub fn spec(&self) -> NicPumpSpec {
         let gate = Arc::clone(&self.gate);
         let gate = Arc::new(move || gate.load(Ordering::SeqCst));
         let (socket, tap) = (self.socket.clone(), self.tap.clone());
-        NicPump::start(NicPumpSpec {
+        NicPumpSpec {
             name: "nic-0".to_owned(),
             socket,
             connect: |path| {
@@ -81,8 +85,7 @@ impl Place {
             mac: GUEST,
             gate,
             hold: Arc::clone(&self.hold),
-        })
-        .unwrap()
+        }
     }
 
     /// Waits for a frame for which `wanted` returns a value, and returns that value.
