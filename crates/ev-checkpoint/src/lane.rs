@@ -44,6 +44,8 @@ pub enum LaneMessage {
     Clock { session: Session, reading: Instant },
     /// Active: when, by its clock, the guest was stopped for the checkpoint at the end of an epoch. Only the guest's own clock depends on it.
     Stopped { session: Session, epoch: Epoch, reading: Instant },
+    /// Active: TCP frames that the guest sent in this epoch or before, each in Base64. The standby sends them again at a takeover.
+    Frames { session: Session, epoch: Epoch, frames: Vec<String> },
     /// Active: the session is over.
     End { session: Session },
     /// Standby: it has decided this epoch. Repeated with each `Clock`, with the newest reading that it had.

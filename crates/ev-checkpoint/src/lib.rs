@@ -11,6 +11,7 @@
 //! Two streams, both TLS: megabytes of memory must not delay the lane, on which each side shows that it lives.
 //! Threads that block carry the memory; decisions are `ev_engines::checkpoint`'s, and `ev-am` brings the two together.
 
+mod check;
 mod entry;
 mod image;
 mod lane;

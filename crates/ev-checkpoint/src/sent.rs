@@ -19,6 +19,8 @@ struct Note {
     place: u32,
     /// The lower bits of the last epoch that sent the page.
     sent_in: u32,
+    /// Of what was sent, if the page is [`FORGOTTEN`].
+    checksum: u32,
 }
 
 /// The memory has no page with this number.
@@ -62,9 +64,24 @@ impl SentPages {
         self.epoch_pages = pages.max(self.epoch_pages * 15 / 16);
         let kept = self.cached_max();
         if self.cache.len() > kept + kept / 4 {
-            self.owners.drain(kept..).for_each(|owner| self.notes[owner].place = FORGOTTEN);
+            (kept..self.cache.len()).for_each(|place| self.forget(place));
+            self.owners.truncate(kept);
             self.cache.truncate(kept);
             self.cache.shrink_to_fit();
+        }
+    }
+
+    fn forget(&mut self, place: usize) {
+        let note = &mut self.notes[self.owners[place]];
+        (note.place, note.checksum) = (FORGOTTEN, crc32c::crc32c(&self.cache[place]));
+    }
+
+    /// Whether the standby has these bytes in this page.
+    pub fn has(&self, number: u32, bytes: &PageBytes) -> bool {
+        match self.get(number) {
+            Ok(Some(known)) => known == bytes,
+            Ok(None) => self.notes[index(number)].checksum == crc32c::crc32c(bytes),
+            Err(NoSuchPage) => false,
         }
     }
 
@@ -99,7 +116,8 @@ impl SentPages {
             None => {}
         }
         let place = place.and_then(|place| u32::try_from(place).ok()).map_or(FORGOTTEN, |place| place + FIRST_PLACE);
-        self.notes[page] = Note { place, sent_in: now };
+        let checksum = if place == FORGOTTEN { crc32c::crc32c(bytes) } else { 0 };
+        self.notes[page] = Note { place, sent_in: now, checksum };
         Ok(())
     }
 
@@ -109,11 +127,11 @@ impl SentPages {
             return Some(self.cache.len());
         }
         let place = self.offered.checked_rem(self.owners.len())?;
-        let owner = &mut self.notes[self.owners[place]];
+        let owner = self.notes[self.owners[place]];
         self.offered = place + 1;
         let age = |note: Note| now.wrapping_sub(note.sent_in);
-        (wanting.place == FORGOTTEN && age(wanting) < age(*owner)).then(|| {
-            owner.place = FORGOTTEN;
+        (wanting.place == FORGOTTEN && age(wanting) < age(owner)).then(|| {
+            self.forget(place);
             place
         })
     }
@@ -178,6 +196,7 @@ mod tests {
                 standby[index(page)] = byte;
                 for (page, byte) in (0..).zip(standby) {
                     prop_assert!(sent.get(page).unwrap().is_none_or(|known| *known == [byte; PAGE_BYTES]));
+                    prop_assert!(sent.has(page, &[byte; PAGE_BYTES]) && !sent.has(page, &[!byte; PAGE_BYTES]));
                 }
                 prop_assert!(sent.cache.len() <= sent.cached_max() * 5 / 4);
             }

@@ -13,6 +13,7 @@ use ev_vm::ram::{GuestMemory, PAGE_BYTES, PageBytes, PageNumber, StagedPage};
 use ev_wire::frame::{Frame, FrameKind};
 use tokio::sync::mpsc;
 
+use crate::check::Check;
 use crate::entry::{self, ENTRY_BYTES_MAX};
 use crate::image::state_pages_max;
 use crate::packing::{Packer, Packing};
@@ -36,6 +37,8 @@ pub enum ShipNotice {
     Sent { session: Session, buffer: Box<EpochBuffer> },
     /// The stream is broken. The thread has ended.
     Failed { session: Session, why: String },
+    /// No checkpoint has found a write to this page, so the standby's memory is wrong. The thread has ended.
+    Missed { session: Session, page: PageNumber },
 }
 
 /// What was sent since the session began.
@@ -140,25 +143,33 @@ impl Shipper {
 
 fn run(mut sender: Sender, jobs: &Receiver<Job>, notices: &mpsc::Sender<ShipNotice>) {
     let session = sender.session;
+    let (mut check, mut checked_at, mut guest) = (Check::default(), Instant::now(), None);
     while let Ok(job) = jobs.recv() {
+        let is_epoch = matches!(job, Job::Epoch(..));
         let done = match job {
             Job::Fill(memory, bytes_per_s) => {
                 sender.rate = bytes_per_s.map(Rate::new);
-                sender.fill(&memory).map(|()| ShipNotice::Filled { session })
+                sender.fill(guest.insert(memory)).map(|()| ShipNotice::Filled { session })
             }
             Job::Part(mut buffer) => sender.pages(&buffer).map(|()| {
                 buffer.clear();
                 ShipNotice::Sent { session, buffer }
             }),
-            Job::Epoch(epoch, mut buffer) => sender.epoch(epoch, &buffer).map(|()| {
-                buffer.clear();
-                ShipNotice::Sent { session, buffer }
-            }),
+            Job::Epoch(epoch, mut buffer) => match check.missed(|page| buffer.pages.page(page).is_some()) {
+                Some(page) => Ok(ShipNotice::Missed { session, page }),
+                None => sender.epoch(epoch, &buffer).map(|()| {
+                    buffer.clear();
+                    ShipNotice::Sent { session, buffer }
+                }),
+            },
         };
         let notice = done.unwrap_or_else(|error| ShipNotice::Failed { session, why: error.to_string() });
-        let failed = matches!(notice, ShipNotice::Failed { .. });
-        if notices.blocking_send(notice).is_err() || failed {
+        let ends = matches!(notice, ShipNotice::Failed { .. } | ShipNotice::Missed { .. });
+        if notices.blocking_send(notice).is_err() || ends {
             return;
+        }
+        if let Some(memory) = guest.as_ref().filter(|_| is_epoch) {
+            check.compare(memory, &sender.memory, std::mem::replace(&mut checked_at, Instant::now()).elapsed());
         }
     }
 }

@@ -89,6 +89,7 @@ impl Am {
         if let Some(guest) = self.part.guest_mut() {
             guest.nics.follow(self.keeper.vm()).await;
         }
+        self.settle_keeping_nics().await;
         self.role = Some(role);
         self.set_links(role);
     }
@@ -137,6 +138,8 @@ impl Am {
             return;
         }
         tracing::info!(%since, "starting the guest");
+        // Their TAPs have the same names.
+        self.keeping_nics = None;
         let paths = self.guest_paths();
         let gate = Arc::clone(&self.gate);
         let hold = OutputHold::new();

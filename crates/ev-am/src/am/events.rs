@@ -411,6 +411,7 @@ impl Am {
     }
 
     async fn look_at_nics(&mut self) {
+        self.settle_keeping_nics().await;
         let Some(guest) = self.part.guest_mut() else { return };
         guest.nics.mend().await;
         let mut changed = false;

@@ -11,7 +11,7 @@ use ev_core::flushes::LEVEL3_PART;
 use ev_core::ids::Generation;
 use ev_core::report::{EndCause, GuestState, Level3Report, ReplicaState};
 use ev_failpoint::{Step, reach};
-use ev_net::OutputHold;
+use ev_net::{Continued, OutputHold};
 use ev_vm::ram::{RamFile, TrackedMemory, find_library};
 use ev_vm::{GuestSpec, Memory};
 
@@ -38,7 +38,8 @@ pub(super) struct DiskFailure {
 
 /// Lets the guest go on in the QEMU that waited. `firmware_disk` is this host's replica, which has all of the checkpoint.
 async fn resume(taken: TakenOver, firmware_disk: Option<&Path>) -> Result<Box<WentOn>, String> {
-    let TakenOver { mut qemu, state, whole_since, stopped_at, .. } = taken;
+    let TakenOver { mut qemu, state, whole_since, stopped_at, last_frames, .. } = taken;
+    let continued = Continued { since: whole_since, last_frames };
     let guest = qemu.guest().clone();
     if let Err(error) = qemu.memory().set_checkpoint_time(stopped_at) {
         tracing::warn!(%error, "the guest's clock will be late by the age of its checkpoint");
@@ -51,7 +52,7 @@ async fn resume(taken: TakenOver, firmware_disk: Option<&Path>) -> Result<Box<We
         qemu.resume(&state).await.map_err(|error| error.to_string())
     };
     match resumed.await {
-        Ok((guest, times)) => Ok(Box::new(WentOn { guest, times, blackout: whole_since.elapsed() })),
+        Ok((guest, times)) => Ok(Box::new(WentOn { guest, times, blackout: whole_since.elapsed(), continued })),
         Err(why) => {
             // It must not run on beside the one that is started next.
             let _ = guest.kill();
@@ -334,8 +335,7 @@ impl Am {
             return self.flush_then_end(since, EndCause::StartFailed(error.to_string()));
         }
         let Part::TakingOver { standby, found } = std::mem::replace(&mut self.part, Part::Idle) else { return };
-        let (gate, hold) = (Arc::clone(&self.gate), OutputHold::new());
-        let (paths, went_on) = (self.guest_paths(), self.outbox.went_on.clone());
+        let went_on = self.outbox.went_on.clone();
         let firmware_disk = self.disks.firmware_replica();
         tokio::spawn(async move {
             let taken = found.await.unwrap_or_else(|_| Err("the standby's task has ended".to_owned()));
@@ -348,8 +348,28 @@ impl Am {
             };
             let _ = went_on.send((since, result)).await;
         });
-        let nics = Nics::connect(self.vm(), &paths, Arc::new(move || gate.is_open()), Arc::clone(&hold)).await;
-        self.part = Part::Continuing { standby, nics, hold, end_wanted: None };
+        let mut nics = self.keeping_nics.take().unwrap_or_else(|| self.new_keeping_nics());
+        nics.connect_kept(self.vm()).await;
+        self.part = Part::Continuing { standby, hold: nics.hold(), nics, end_wanted: None };
+    }
+
+    fn new_keeping_nics(&self) -> Nics {
+        let gate = Arc::clone(&self.gate);
+        Nics::keeping(&self.guest_paths(), Arc::new(move || gate.is_open()), OutputHold::new())
+    }
+
+    /// Frames are kept while the guest could continue here.
+    pub(super) async fn settle_keeping_nics(&mut self) {
+        match self.part {
+            Part::Standby(_) if self.vm().authority.memory == Some(self.config.host) => {
+                let mut nics = self.keeping_nics.take().unwrap_or_else(|| self.new_keeping_nics());
+                nics.follow(self.vm()).await;
+                nics.mend().await;
+                self.keeping_nics = Some(nics);
+            }
+            Part::TakingOver { .. } => {}
+            _ => self.keeping_nics = None,
+        }
     }
 
     pub(super) async fn went_on(&mut self, since: Generation, result: Result<Box<WentOn>, String>) -> Stay {
@@ -362,13 +382,14 @@ impl Am {
                 return Stay::Yes;
             }
         };
-        let WentOn { guest, times, blackout } = went_on;
-        let Part::Continuing { nics, hold, end_wanted, .. } = before else {
+        let WentOn { guest, times, blackout, continued } = went_on;
+        let Part::Continuing { mut nics, hold, end_wanted, .. } = before else {
             let _ = guest.kill();
             self.flush_then_end(since, EndCause::StartFailed("its NICs are gone".into()));
             return Stay::Yes;
         };
         tracing::info!(%since, ?times, ?blackout, "the guest went on from its memory");
+        nics.deliver(&continued);
         let task = GuestTask::attach(since, guest, self.outbox.guest.clone());
         let running = RunningGuest::new(task, nics, hold, Origin::Begun);
         self.part = Part::Running(Box::new(RunningGuest { blackout: Some(blackout), ..running }));

@@ -130,6 +130,7 @@ struct WentOn {
     guest: ev_vm::Guest,
     times: ev_vm::checkpoint::ResumeTimes,
     blackout: std::time::Duration,
+    continued: ev_net::Continued,
 }
 
 struct Am {
@@ -141,6 +142,8 @@ struct Am {
     known: KnownPeers,
     keeper: Keeper,
     gate: Arc<Gate>,
+    /// On a standby that holds the memory: they keep the frames that arrive for the guest.
+    keeping_nics: Option<crate::nics::Nics>,
     /// Signs of life for the host's daemon, and the leases that it renews. `None`: this process renews alone.
     host_leases: Option<Arc<LeaseFiles>>,
     disks: Disks,

@@ -30,6 +30,7 @@ impl Am {
         troubles.extend(self.halt_in_words());
         if let Some(guest) = self.part.guest() {
             troubles.extend(guest.nics.troubles());
+            troubles.extend(guest.level3.iter().flat_map(|level3| level3.troubles()));
             if guest.accelerator.as_deref() == Some("tcg") {
                 troubles.push(EMULATED.into());
             }

@@ -136,6 +136,7 @@ impl Am {
             config_path: config_path.to_owned(),
             paths,
             gate,
+            keeping_nics: None,
             host_leases,
             disks,
             disk_failure: DiskFailure::default(),

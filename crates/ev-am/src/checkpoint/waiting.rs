@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ev_checkpoint::{Applier, Image, LaneMessage, MemoryShape, Receiver, Staged, StagedNotice};
-use ev_core::checkpoint::{Epoch, PartnerClock, Session, Standby, StandbyAction, StandbyEvent};
+use ev_core::checkpoint::{Epoch, LastFrames, PartnerClock, Session, Standby, StandbyAction, StandbyEvent};
 use ev_core::ids::DiskId;
 use ev_core::time::Instant;
 use ev_failpoint::{Step, reach};
@@ -19,18 +20,17 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::lane::{Lane, LaneEvent};
-use super::prepare::{self, Prepared, end};
+use super::prepare::{Prepared, end};
 use super::{DiskHandles, QUEUE_MAX, memory_stream};
 use crate::links::{Channel, Stream};
 
+mod messages;
 mod proof;
 #[cfg(test)]
 mod tests;
 
 /// How long what was decided may take to be applied at a takeover.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
-
-const STORAGE_HANGS: &str = "a disk of the standby's host does not answer: check it";
 
 /// What a takeover finds.
 pub struct TakenOver {
@@ -42,6 +42,8 @@ pub struct TakenOver {
     pub whole_since: std::time::Instant,
     /// When, by this host's boot-time clock, the guest was stopped for it.
     pub stopped_at: Instant,
+    /// Frames of the guest that may not have left the old host.
+    pub last_frames: Vec<Box<[u8]>>,
 }
 
 /// Something that a disk of this host tells of its epochs.
@@ -204,6 +206,7 @@ struct Held {
     /// When the guest was stopped for the newest epochs, by the active host's clock.
     stopped: BTreeMap<Epoch, Instant>,
     clock: PartnerClock,
+    frames: LastFrames<String>,
 }
 
 struct Driver {
@@ -365,47 +368,6 @@ impl Driver {
         }
     }
 
-    async fn on_message(&mut self, message: LaneMessage) {
-        match message {
-            LaneMessage::Begin { session, disks, shape, qemu, machine, devices, accelerator } => {
-                tracing::info!(%session, "the active side begins a session");
-                self.let_go().await;
-                match prepare::fits(&self.spec, &qemu, &machine).await {
-                    Ok(guest) => {
-                        let qemu = self.spec.qemu.clone();
-                        let preparing =
-                            tokio::spawn(async move { prepare::prepare(&qemu, &guest, accelerator.as_deref()).await });
-                        self.begun = Some(Begun { session, disks, shape, devices, preparing });
-                    }
-                    Err(why) => self.refuse(session, why),
-                }
-            }
-            LaneMessage::Stopped { session, epoch, reading } => {
-                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
-                    held.stopped.insert(epoch, reading);
-                    let decided = held.decided.0;
-                    held.stopped.retain(|epoch, _| *epoch >= decided);
-                }
-            }
-            LaneMessage::Clock { session, reading } => {
-                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
-                    held.clock.heard(reading, boot_time());
-                }
-                // The only reason for which the engine gives up on a reading.
-                let before = std::mem::replace(&mut self.why, STORAGE_HANGS.to_owned());
-                let decided = self.engine.decided();
-                self.tell(StandbyEvent::Clock { session, reading });
-                if self.engine.decided() == decided {
-                    self.why = before;
-                }
-            }
-            LaneMessage::End { session } => tracing::info!(%session, "the active side has ended the session"),
-            message @ (LaneMessage::Confirm { .. } | LaneMessage::Refuse { .. }) => {
-                tracing::warn!(?message, "the active side said what only a standby says");
-            }
-        }
-    }
-
     fn refuse(&self, session: Session, why: String) {
         tracing::warn!(%session, why, "this host can't be the standby for it");
         if let Some(lane) = &self.lane {
@@ -440,7 +402,8 @@ impl Driver {
         let Prepared { qemu, spare, image, .. } = prepared;
         let decided = (Epoch::NONE, std::time::Instant::now());
         let (staged, stopped, clock) = (BTreeMap::new(), BTreeMap::new(), PartnerClock::default());
-        self.held = Some(Held { session, qemu, spare: Some(spare), image, applier, staged, decided, stopped, clock });
+        let (spare, frames) = (Some(spare), LastFrames::default());
+        self.held = Some(Held { session, qemu, spare, image, applier, staged, decided, stopped, clock, frames });
         reach(Step::StandbyPrepared);
         self.tell(StandbyEvent::Begin { session, disks: begun.disks.into_iter().collect() });
     }
@@ -565,7 +528,9 @@ impl Driver {
         let whole_since = held.decided.1;
         let told = held.stopped.get(&epoch).and_then(|reading| held.clock.here(*reading));
         let stopped_at = told.unwrap_or_else(|| boot_time().before(whole_since.elapsed()));
-        let taken = TakenOver { qemu: held.qemu, state, epoch, whole_since, stopped_at };
+        let decoded = held.frames.to_repeat(epoch).into_iter().filter_map(|frame| BASE64_STANDARD.decode(frame).ok());
+        let last_frames = decoded.map(Into::into).collect();
+        let taken = TakenOver { qemu: held.qemu, state, epoch, whole_since, stopped_at, last_frames };
         // The AM is ending if it does not listen; the next one finds that the guest is not running.
         let _ = outcome.send(Ok(taken));
     }

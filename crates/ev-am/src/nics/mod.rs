@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ev_core::ids::MacAddress;
 use ev_core::vm::{NicConfig, Vm};
-use ev_net::{FrameGate, Links, LinksError, NicPump, NicPumpSpec, OutputHold, Tap, TapError, announce};
+use ev_net::{Continued, FrameGate, Links, LinksError, NicPump, NicPumpSpec, OutputHold, Tap, TapError, announce};
 use ev_vm::GuestPaths;
 
 use learned::Learned;
@@ -36,6 +36,8 @@ pub struct Nics {
 struct WaysOut {
     gate: Arc<dyn FrameGate>,
     hold: Arc<OutputHold>,
+    /// The guest does not run here yet.
+    is_keeping: bool,
 }
 
 struct Place {
@@ -55,9 +57,44 @@ struct Connected {
 impl Nics {
     /// Connects all NICs that the guest of `vm` has.
     pub async fn connect(vm: &Vm, paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>) -> Self {
-        let mut nics = Self { places: Vec::new(), ways_out: WaysOut { gate, hold }, paths: paths.clone() };
+        let mut nics = Self::keeping(paths, gate, hold);
+        nics.ways_out.is_keeping = false;
         nics.follow(vm).await;
         nics
+    }
+
+    /// For a standby. After [`Self::follow`], its NICs keep the frames that arrive for the guest, and send nothing.
+    pub fn keeping(paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>) -> Self {
+        Self { places: Vec::new(), ways_out: WaysOut { gate, hold, is_keeping: true }, paths: paths.clone() }
+    }
+
+    pub fn hold(&self) -> Arc<OutputHold> {
+        Arc::clone(&self.ways_out.hold)
+    }
+
+    /// The guest is about to continue here.
+    pub async fn connect_kept(&mut self, vm: &Vm) {
+        for place in &mut self.places {
+            // The bridge may have been made anew since, without the TAP.
+            if let Ok(connected) = &place.state
+                && let Err(error) = plug(&connected.tap, &place.config).await
+            {
+                place.state = Err(error);
+            }
+        }
+        self.mend().await;
+        self.follow(vm).await;
+        self.pumps().for_each(NicPump::connect);
+    }
+
+    /// The guest has continued here.
+    pub fn deliver(&mut self, continued: &Continued) {
+        self.ways_out.is_keeping = false;
+        self.pumps().for_each(|pump| pump.deliver(continued.clone()));
+    }
+
+    fn pumps(&self) -> impl Iterator<Item = &NicPump> {
+        self.places.iter().filter_map(|place| Some(&place.state.as_ref().ok()?.pump))
     }
 
     /// Connects the NICs that the guest has got, and takes those away that it has released. One that can't be connected is left out for
@@ -73,7 +110,7 @@ impl Nics {
             let (socket, tap_name) = (self.paths.nic(nic), tap_name(vm.number, nic));
             let state = connect(config, &tap_name, &socket, &self.ways_out).await;
             if let Err(error) = &state {
-                tracing::error!(nic, %error, "a NIC is not connected; the guest runs without it for now");
+                tracing::error!(nic, %error, "a NIC is not connected; on this host, the guest has to do without it for now");
             }
             self.places.push(Place { config: config.clone(), tap_name, socket, state, told: BTreeSet::new() });
         }
@@ -139,6 +176,10 @@ fn tap_name(vm_number: u16, nic: usize) -> String {
     format!("ev{vm_number}n{nic}")
 }
 
+async fn plug(tap: &Tap, config: &NicConfig) -> Result<(), NicError> {
+    Ok(Links::open()?.plug(tap, &config.bridge, config.mac).await?)
+}
+
 async fn connect(
     config: &NicConfig,
     tap_name: &str,
@@ -146,8 +187,9 @@ async fn connect(
     ways_out: &WaysOut,
 ) -> Result<Connected, NicError> {
     let tap = Tap::create(tap_name)?;
-    Links::open()?.plug(&tap, &config.bridge, config.mac).await?;
-    let pump = NicPump::start(NicPumpSpec {
+    plug(&tap, config).await?;
+    let start = if ways_out.is_keeping { NicPump::start_keeping } else { NicPump::start };
+    let pump = start(NicPumpSpec {
         name: ev_vm::args::nic_name(config.place),
         socket: socket.to_owned(),
         connect: ev_vm::connect_to_qemu,

@@ -16,10 +16,11 @@ use ev_vm::checkpoint::{Capture, EpochBuffer};
 use ev_vm::ram::PassReport;
 use ev_wire::lease::boot_time;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::sleep;
 
 use super::pauses::DiskPauses;
 use super::snapshot::SnapshotOrders;
+use super::timer::Timer;
+use super::troubles::{MISSED, Troubles};
 use super::work::{self, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
 use super::{ActiveNotice, ActiveSpec, Order, Origin, Wish};
 use crate::checkpoint::lane::{Lane, LaneEvent};
@@ -29,7 +30,7 @@ use crate::checkpoint::{QUEUE_MAX, all};
 use crate::links::Channel;
 
 /// How often the engine is told that time passed: while output waits, while a session is on, and otherwise.
-const TICK_WAITING: Duration = Duration::from_millis(1);
+const TICK_WAITING: Duration = Duration::from_micros(250);
 const TICK_ON: Duration = Duration::from_millis(25);
 const TICK_OFF: Duration = Duration::from_secs(1);
 /// How often the standby is told the clock.
@@ -47,6 +48,7 @@ pub struct Driver {
     events: VecDeque<Event>,
     notices: mpsc::Sender<ActiveNotice>,
     report: Board,
+    troubles: Troubles,
     inner: mpsc::Sender<Inner>,
     done: mpsc::Receiver<Inner>,
     ship: mpsc::Sender<ShipNotice>,
@@ -80,7 +82,12 @@ pub struct Driver {
 }
 
 impl Driver {
-    pub fn new(spec: ActiveSpec, notices: mpsc::Sender<ActiveNotice>, report: Arc<Mutex<Level3Report>>) -> Self {
+    pub fn new(
+        spec: ActiveSpec,
+        notices: mpsc::Sender<ActiveNotice>,
+        report: Arc<Mutex<Level3Report>>,
+        troubles: Troubles,
+    ) -> Self {
         let (inner, done) = mpsc::channel(QUEUE_MAX);
         let (ship, shipped) = mpsc::channel(QUEUE_MAX);
         let (now, limits) = (boot_time(), PaceLimits::default());
@@ -104,6 +111,7 @@ impl Driver {
             events: VecDeque::new(),
             notices,
             report: Board::new(report),
+            troubles,
             inner,
             done,
             ship,
@@ -137,6 +145,7 @@ impl Driver {
         if self.withheld_record.is_some() {
             self.finish_earlier_flushes();
         }
+        let timer = Timer::new();
         loop {
             let tick = self.tick_time();
             tokio::select! {
@@ -154,7 +163,7 @@ impl Driver {
                     self.output_waits = true;
                     self.tell(Event::OutputWaits);
                 }
-                () = sleep(tick) => {}
+                () = timer.sleep(tick) => {}
             }
             self.tick();
         }
@@ -360,9 +369,10 @@ impl Driver {
 
     fn on_ship(&mut self, notice: ShipNotice) {
         let of = match &notice {
-            ShipNotice::Filled { session } | ShipNotice::Sent { session, .. } | ShipNotice::Failed { session, .. } => {
-                *session
-            }
+            ShipNotice::Filled { session }
+            | ShipNotice::Sent { session, .. }
+            | ShipNotice::Failed { session, .. }
+            | ShipNotice::Missed { session, .. } => *session,
         };
         let Some(work) = self.work.as_mut().filter(|work| work.session == of) else { return };
         match notice {
@@ -376,6 +386,11 @@ impl Driver {
             ShipNotice::Failed { why, .. } => {
                 self.unlink(&format!("the memory stream broke: {why}"));
                 return;
+            }
+            ShipNotice::Missed { page, .. } => {
+                tracing::error!(page = page.0, "{MISSED}; test this host's memory");
+                self.troubles.note_missed();
+                return self.unlink(MISSED);
             }
         }
         self.work_on();
@@ -507,6 +522,7 @@ impl Driver {
 
     fn end(&mut self) {
         let Some(work) = self.work.take() else { return };
+        self.troubles.note_tracking(None);
         let why = work.why.clone().unwrap_or_else(|| match &self.wish {
             Wish::No(why) => why.clone(),
             Wish::Yes => "the standby was silent, or the pool counts on it no more".to_owned(),

@@ -6,6 +6,8 @@
 mod driver;
 mod pauses;
 mod snapshot;
+mod timer;
+mod troubles;
 mod work;
 
 use std::sync::{Arc, Mutex};
@@ -20,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use self::snapshot::SnapshotOrder;
+use self::troubles::Troubles;
 use super::{DiskHandles, QUEUE_MAX};
 use crate::links::{Channel, Stream};
 
@@ -96,6 +99,7 @@ enum Order {
 pub struct Active {
     orders: mpsc::Sender<Order>,
     report: Arc<Mutex<Level3Report>>,
+    troubles: Troubles,
     task: JoinHandle<()>,
 }
 
@@ -104,13 +108,19 @@ impl Active {
     pub fn start(spec: ActiveSpec, notices: mpsc::Sender<ActiveNotice>) -> Self {
         let (orders, queue) = mpsc::channel(QUEUE_MAX);
         let report = Arc::new(Mutex::new(first_report()));
-        let driver = driver::Driver::new(spec, notices, Arc::clone(&report));
-        Self { orders, report, task: tokio::spawn(driver.run(queue)) }
+        let troubles = Troubles::default();
+        let driver = driver::Driver::new(spec, notices, Arc::clone(&report), troubles.clone());
+        Self { orders, report, troubles, task: tokio::spawn(driver.run(queue)) }
     }
 
     /// How far it is.
     pub fn report(&self) -> Level3Report {
         self.report.lock().expect("a report is only copied under the lock").clone()
+    }
+
+    /// What is wrong, for people.
+    pub fn troubles(&self) -> Vec<String> {
+        self.troubles.list()
     }
 
     pub fn wish(&self, wish: Wish) {

@@ -13,7 +13,7 @@ use ev_mirror::Disk;
 use ev_net::OutputHold;
 use ev_vm::Guest;
 use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, Processors};
-use ev_vm::ram::{PartlyDone, PassReport};
+use ev_vm::ram::{PartlyDone, PassReport, RamTracker};
 
 use super::pauses::DiskPauses;
 use super::snapshot::Marking;
@@ -159,8 +159,11 @@ impl Work {
     }
 
     /// Passes that are worth it before the pause. While the guest rests, one finds all there is, and the pause needs none.
-    pub fn passes_ahead(&mut self) -> usize {
-        if self.last_pages > AHEAD_PAGES_MIN { PASSES_MAX } else { usize::from(self.processors_rest()) }
+    pub fn passes_ahead(&mut self, tracker: &RamTracker) -> usize {
+        if self.last_pages > AHEAD_PAGES_MIN {
+            return PASSES_MAX;
+        }
+        usize::from(tracker.can_skip_after_rest() && self.processors_rest())
     }
 
     /// What is done in the pause: from here on what the guest sends and writes belongs to the next epoch.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ev_checkpoint::LaneMessage;
 use ev_core::checkpoint::{Epoch, Event, Session};
 use ev_failpoint::{Step, reach};
@@ -60,7 +61,7 @@ impl Driver {
         let Some(work) = &mut self.work else { return };
         let (session, inner) = (work.session, self.inner.clone());
         let snapshot = self.snapshots.at_end_of(epoch);
-        let (passes, at_stop) = (work.passes_ahead(), work.at_stop(&self.spec.hold, epoch, snapshot));
+        let (passes, at_stop) = (work.passes_ahead(capture.tracker()), work.at_stop(&self.spec.hold, epoch, snapshot));
         let (blackout, guest, disks) = (self.spec.limits.blackout, self.spec.guest.clone(), self.spec.disks.clone());
         tokio::spawn(async move {
             let done = work::checkpoint(capture, buffer, epoch, passes, blackout, at_stop).await;
@@ -125,10 +126,19 @@ impl Driver {
         if let Some(lane) = &self.lane {
             let reading = boot_time().before(checkpoint.stopped_at.elapsed());
             lane.send(LaneMessage::Stopped { session, epoch, reading });
+            // The numbers of epochs begin again with each session.
+            let is_current = self.work.as_ref().is_some_and(|work| work.session == session);
+            let frames = if is_current { self.spec.hold.take_last_frames(epoch) } else { Vec::new() };
+            if !frames.is_empty() && epoch > Epoch::FIRST {
+                let frames = frames.iter().map(|frame| BASE64_STANDARD.encode(frame)).collect();
+                lane.send(LaneMessage::Frames { session, epoch, frames });
+            }
         }
         self.stats.paused(epoch, checkpoint.times.running);
         self.stats.stood_still(stood_still);
         if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
+            // A move is over before an alert would help.
+            self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.is_moving));
             work.capture = Some(capture);
             work.last_pages = checkpoint.epoch.pages.copies();
             let sent = work.shipper.as_ref().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));

@@ -1,0 +1,58 @@
+//! What the standby does with each message of the active side.
+
+use ev_checkpoint::LaneMessage;
+use ev_core::checkpoint::StandbyEvent;
+use ev_wire::lease::boot_time;
+
+use super::{Begun, Driver};
+use crate::checkpoint::prepare;
+
+const STORAGE_HANGS: &str = "a disk of the standby's host does not answer: check it";
+
+impl Driver {
+    pub(super) async fn on_message(&mut self, message: LaneMessage) {
+        match message {
+            LaneMessage::Begin { session, disks, shape, qemu, machine, devices, accelerator } => {
+                tracing::info!(%session, "the active side begins a session");
+                self.let_go().await;
+                match prepare::fits(&self.spec, &qemu, &machine).await {
+                    Ok(guest) => {
+                        let qemu = self.spec.qemu.clone();
+                        let preparing =
+                            tokio::spawn(async move { prepare::prepare(&qemu, &guest, accelerator.as_deref()).await });
+                        self.begun = Some(Begun { session, disks, shape, devices, preparing });
+                    }
+                    Err(why) => self.refuse(session, why),
+                }
+            }
+            LaneMessage::Stopped { session, epoch, reading } => {
+                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
+                    held.stopped.insert(epoch, reading);
+                    let decided = held.decided.0;
+                    held.stopped.retain(|epoch, _| *epoch >= decided);
+                }
+            }
+            LaneMessage::Frames { session, epoch, frames } => {
+                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
+                    held.frames.note(epoch, frames);
+                }
+            }
+            LaneMessage::Clock { session, reading } => {
+                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
+                    held.clock.heard(reading, boot_time());
+                }
+                // The only reason for which the engine gives up on a reading.
+                let before = std::mem::replace(&mut self.why, STORAGE_HANGS.to_owned());
+                let decided = self.engine.decided();
+                self.tell(StandbyEvent::Clock { session, reading });
+                if self.engine.decided() == decided {
+                    self.why = before;
+                }
+            }
+            LaneMessage::End { session } => tracing::info!(%session, "the active side has ended the session"),
+            message @ (LaneMessage::Confirm { .. } | LaneMessage::Refuse { .. }) => {
+                tracing::warn!(?message, "the active side said what only a standby says");
+            }
+        }
+    }
+}
