@@ -18,6 +18,9 @@ use crate::types::Metrics;
 
 /// How often the situation is looked at.
 const TICK: Duration = Duration::from_millis(25);
+/// The same while a guest waits for the election, and for this long after the pool master was last missed.
+const HURRIED_TICK: Duration = Duration::from_millis(3);
+const HURRY_TIME: Duration = Duration::from_millis(100);
 /// How long the others have to say how they stand.
 const STANDING_TIMEOUT: Duration = Duration::from_millis(250);
 /// A leader that no majority has confirmed for this long does not call itself one any more.
@@ -28,6 +31,9 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut spread = random_below(shared.election_times().spread);
     loop {
+        if hurries(&shared) {
+            tick.reset_after(HURRIED_TICK);
+        }
         tick.tick().await;
         let times = shared.election_times();
         let metrics = shared.metrics();
@@ -74,7 +80,12 @@ fn situation(shared: &Shared, metrics: &Metrics, spread: Duration) -> Situation 
         voter_sets: sets.iter().map(|set| set.iter().copied().map(MemberId).collect()).collect(),
         silent: shared.silence(),
         spread,
+        hurries: hurries(shared),
     }
+}
+
+fn hurries(shared: &Shared) -> bool {
+    shared.missed_at().is_some_and(|at| at.elapsed() < HURRY_TIME)
 }
 
 fn publish_leadership(shared: &Shared, metrics: &Metrics) {

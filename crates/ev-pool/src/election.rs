@@ -36,8 +36,10 @@ pub struct ElectionTimes {
     pub rescue: Duration,
 }
 
-/// Voters refuse candidates for almost this long after they heard a leader, whatever the settings say.
+/// Voters of earlier releases refuse candidates for almost this long after they heard a leader, whatever the settings say.
 pub const DETECTION_MIN: Duration = Duration::from_millis(400);
+/// The same for voters that tell their silence. A vote must also arrive within this time, so a shorter one would fail on slow disks.
+pub const HURRIED: Duration = Duration::from_millis(325);
 /// See [`ElectionTimes::spread`].
 const SPREAD: Duration = Duration::from_millis(100);
 /// How long one without a vote hears no leader before it asks the voters: nobody waits for it.
@@ -66,6 +68,8 @@ pub struct Situation {
     pub silent: Duration,
     /// This turn's random part, below [`ElectionTimes::spread`].
     pub spread: Duration,
+    /// The leader's own heartbeats have stopped too, and a guest waits for the election. No other host hurries then.
+    pub hurries: bool,
 }
 
 impl Situation {
@@ -96,6 +100,7 @@ pub fn step(situation: &Situation, times: &ElectionTimes) -> Step {
     }
     let patience = match situation.role {
         _ if !situation.votes() => LEARNERS_PATIENCE,
+        Role::Host if situation.hurries && situation.silent >= HURRIED => return Step::Ask,
         Role::Host => times.detection,
         Role::Quorum => times.rescue,
     };
@@ -119,7 +124,9 @@ pub fn may_stand(situation: &Situation, last_log: Option<LogPosition>, answers: 
         return false;
     }
     let consents = |answer: &&Answer| {
-        answer.standing.leader.is_none() && answer.standing.last_log <= last_log && answer.doubt.is_none()
+        let is_late = answer.standing.silent_ms.is_some_and(|ms| Duration::from_millis(ms) >= HURRIED);
+        let hears_none = answer.standing.leader.is_none() || situation.hurries && is_late;
+        hears_none && answer.standing.last_log <= last_log && answer.doubt.is_none()
     };
     let mut agreed: BTreeSet<MemberId> = answers.iter().filter(consents).map(|answer| answer.member).collect();
     agreed.insert(situation.member);
@@ -144,6 +151,7 @@ mod tests {
             voter_sets: vec![voters],
             silent: Duration::from_millis(silent_ms),
             spread: Duration::ZERO,
+            hurries: false,
         }
     }
 
@@ -152,8 +160,14 @@ mod tests {
     }
 
     fn answer(member: u64, role: Role, leader: Option<u64>, index: u64) -> Answer {
-        let standing =
-            Standing { leader: leader.map(MemberId), term: 1, last_log: position(index), shown: None, disk: None };
+        let standing = Standing {
+            leader: leader.map(MemberId),
+            silent_ms: None,
+            term: 1,
+            last_log: position(index),
+            shown: None,
+            disk: None,
+        };
         Answer { member: MemberId(member), role, standing, doubt: None }
     }
 
@@ -187,6 +201,20 @@ mod tests {
         assert!(may_stand(&me, position(5), &[answer(3, Role::Quorum, None, 5)]));
         assert!(!may_stand(&me, position(5), &[answer(3, Role::Quorum, Some(1), 5)]), "the leader lives");
         assert!(!may_stand(&me, position(5), &[answer(3, Role::Quorum, None, 6)]), "it would lose");
+    }
+
+    #[test]
+    fn a_host_that_hurries_needs_a_voter_that_misses_the_leader_too() {
+        let times = ElectionTimes::of(DETECTION_MIN);
+        let me = |silent_ms| Situation { hurries: true, spread: SPREAD, ..situation(Role::Host, silent_ms) };
+        assert_eq!([324, 325].map(|silent_ms| step(&me(silent_ms), &times)), [Step::Wait, Step::Ask]);
+        let voter = |silent_ms| {
+            let answer = answer(3, Role::Quorum, Some(1), 5);
+            [Answer { standing: Standing { silent_ms, ..answer.standing }, ..answer }]
+        };
+        let stands = [None, Some(324), Some(325)].map(|silent_ms| may_stand(&me(325), position(5), &voter(silent_ms)));
+        assert_eq!(stands, [false, false, true]);
+        assert!(!may_stand(&situation(Role::Host, 600), position(5), &voter(Some(399))));
     }
 
     #[test]

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use crate::alone::{self, AloneError};
 use crate::disk::DiskWatch;
 use crate::driver;
-use crate::election::{DETECTION_MIN, ElectionTimes};
+use crate::election::{ElectionTimes, HURRIED};
 use crate::histories::{self, Histories};
 use crate::kept::{self, Kept};
 use crate::keys;
@@ -178,6 +178,8 @@ pub(crate) struct Shared {
     pub histories: Histories,
     /// When a leader was last heard, or a vote given.
     heard: Mutex<Instant>,
+    /// See [`PoolNode::miss_master`].
+    missed_at: Mutex<Option<Instant>>,
     /// The pool does not know this host's key yet, so nobody would carry out what it signs.
     pub cant_lead: AtomicBool,
     /// A quorum server that leads and wants a host to take over.
@@ -260,6 +262,7 @@ impl PoolNode {
             silent: Silent::default(),
             histories: Histories::default(),
             heard: Mutex::new(Instant::now()),
+            missed_at: Mutex::new(None),
             cant_lead: AtomicBool::new(false),
             standing_down: AtomicBool::new(false),
         });
@@ -312,6 +315,11 @@ impl PoolNode {
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
+    }
+
+    /// The pool master's heartbeats have stopped, and a guest waits for the next master. Call this again for as long as that holds.
+    pub fn miss_master(&self) {
+        *self.shared.missed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// The pool master, if one is known and was heard lately, and where its peer port is.
@@ -465,14 +473,12 @@ impl PoolNode {
 
 fn raft_config(me: Peer, times: &RaftTimes) -> openraft::Config {
     let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let detection = ms(DETECTION_MIN);
     openraft::Config {
         cluster_name: me.pool.to_string(),
         heartbeat_interval: ms(times.heartbeat),
-        // Voters refuse candidates for the second of these after hearing a leader. A little less than the shortest detection
-        // time, because a candidate asks as soon as that is over.
-        election_timeout_min: detection * 8 / 10,
-        election_timeout_max: detection * 9 / 10,
+        // A candidate waits for votes for the first of these. Voters refuse candidates for the second one after hearing a leader.
+        election_timeout_min: ms(HURRIED) - 5,
+        election_timeout_max: ms(HURRIED) - 4,
         enable_elect: false,
         install_snapshot_timeout: 2_000,
         max_payload_entries: APPEND_ENTRIES_MAX,
@@ -522,6 +528,10 @@ impl Shared {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
+    pub(crate) fn missed_at(&self) -> Option<Instant> {
+        *self.missed_at.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Start the wait for the leader anew.
     pub(crate) fn hear(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
@@ -547,6 +557,7 @@ impl Shared {
         let leader = if leads { Some(self.me.member) } else { metrics.current_leader.filter(|_| heard).map(MemberId) };
         Standing {
             leader: leader.filter(|leader| leads || *leader != self.me.member),
+            silent_ms: u64::try_from(self.silence().as_millis()).ok().filter(|_| !leads),
             term: metrics.current_term,
             last_log: self.log.last_log_id().map(position_of),
             shown: Some(self.pulses.shown_to(asking)),

@@ -250,6 +250,9 @@ impl PeerResponse {
 pub struct Standing {
     /// The leader, if it was heard within the detection time (or is this member).
     pub leader: Option<MemberId>,
+    /// For how long it has not heard a leader. `None`: it leads, or is an older version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silent_ms: Option<u64>,
     pub term: u64,
     /// Position of the last entry in its log: term and node of the leader that wrote it, and index.
     pub last_log: Option<LogPosition>,

@@ -202,6 +202,10 @@ impl Work {
         } else {
             self.engine.decide(now, &state, &mut commands);
         }
+        let master = self.member.node.leadership().borrow().master;
+        if master.is_some_and(|master| self.engine.misses(now, master, &state)) {
+            self.member.node.miss_master();
+        }
         let (alerts, changes): (Vec<_>, Vec<_>) = commands.into_iter().partition(|command| {
             matches!(
                 command,

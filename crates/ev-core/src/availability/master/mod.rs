@@ -12,7 +12,7 @@
 //! Where the other host holds the guest's memory (level 3) the second point falls away, and the guest goes on there at once:
 //! nothing leaves the old active host without the other one's confirmation, whatever lease it has.
 //!
-//! `hosts` says who is alive, `guests` what becomes of each guest, `moves` when one continues on another host because somebody wants it, `reboots`
+//! `hosts` says who is alive, `steady` when that is known sooner, `guests` what becomes of each guest, `moves` when one continues on another host because somebody wants it, `reboots`
 //! when one that restarted itself starts again, `refusals` what the pool state did not allow, `comparisons` whether its replicas are alike,
 //! `snapshots` which copies are complete, `deletions` when files that nobody uses are removed, `kept` what they cost meanwhile,
 //! `leaving` when a host that leaves service is no longer needed, `hardware` what VMs get at their next start, `storage` who
@@ -32,6 +32,7 @@ mod moves;
 mod reboots;
 mod refusals;
 mod snapshots;
+mod steady;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,8 @@ mod tests_reboots;
 mod tests_receivers;
 #[cfg(test)]
 mod tests_renew;
+#[cfg(test)]
+mod tests_steady;
 #[cfg(test)]
 mod tests_storage;
 #[cfg(test)]
@@ -113,6 +116,9 @@ pub struct Master {
     awake_since: Option<Instant>,
     heard: BTreeMap<(HostId, Path), Instant>,
     first_heard: BTreeMap<HostId, Instant>,
+    steadiness: BTreeMap<HostId, steady::Steadiness>,
+    /// When this engine last ran late.
+    stalled_at: Option<Instant>,
     /// Since when hosts that were never heard are awaited.
     awaited: BTreeMap<HostId, Instant>,
     reports: BTreeMap<(VmId, HostId), (Instant, AmReport)>,
@@ -180,6 +186,8 @@ impl Master {
             awake_since: None,
             heard: BTreeMap::new(),
             first_heard: BTreeMap::new(),
+            steadiness: BTreeMap::new(),
+            stalled_at: None,
             awaited: BTreeMap::new(),
             reports: BTreeMap::new(),
             granted_until: BTreeMap::new(),
@@ -216,7 +224,9 @@ impl Master {
     pub fn elected(&mut self, now: Instant) {
         let (heard, deletions) = (std::mem::take(&mut self.heard), std::mem::take(&mut self.deletions));
         let (awake_since, last_tick) = (self.awake_since, self.last_tick);
-        *self = Self { leader_since: Some(now), awake_since, last_tick, heard, deletions, ..Self::new(self.me) };
+        let (steadiness, stalled_at) = (std::mem::take(&mut self.steadiness), self.stalled_at);
+        let new = Self { leader_since: Some(now), ..Self::new(self.me) };
+        *self = Self { awake_since, last_tick, heard, deletions, steadiness, stalled_at, ..new };
     }
 
     /// This member leads no longer.
@@ -234,6 +244,7 @@ impl Master {
     pub fn heartbeat(&mut self, now: Instant, host: HostId, path: Path) {
         self.first_heard.entry(host).or_insert(now);
         self.heard.insert((host, path), now);
+        self.steadiness.entry(host).or_insert_with(|| steady::Steadiness::new(now)).hear(now);
     }
 
     /// Which voters gave no answer when they were last asked.
@@ -345,6 +356,9 @@ impl Master {
         if self.last_tick.is_none_or(|last| now.since(last) >= stalled) {
             self.awake_since = Some(now);
         }
+        if self.last_tick.is_none_or(|last| now.since(last) >= steady::OWN_STALL) {
+            self.stalled_at = Some(now);
+        }
         self.last_tick = Some(now);
     }
 
@@ -369,6 +383,7 @@ impl Master {
         self.refused.retain(|vm, refused| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == refused.seen));
         self.heard.retain(|(host, _), _| state.members.contains_key(host));
         self.first_heard.retain(|host, _| state.members.contains_key(host));
+        self.steadiness.retain(|host, _| state.members.contains_key(host));
     }
 
     fn propose(&mut self, now: Instant, vm: &Vm, change: AuthorityChange, out: &mut Vec<Command>) {

@@ -6,10 +6,10 @@ use crate::pool::fixtures::{H1, H2, disk_id, memory_held, place, protect, vm_id}
 use crate::report::{EndCause, GuestState, Level3Report, Level3State};
 use crate::vm::Desired;
 
-const CONTINUE: AuthorityChange = AuthorityChange::Continue { host: H2 };
+pub(super) const CONTINUE: AuthorityChange = AuthorityChange::Continue { host: H2 };
 
 /// The guest runs on host 1 and host 2 holds its memory.
-fn held() -> Bench {
+pub(super) fn held() -> Bench {
     let state = memory_held();
     let since = since(&state, 1);
     let mut bench = Bench::new(state);

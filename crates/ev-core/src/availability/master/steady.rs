@@ -1,0 +1,68 @@
+//! Notices a host's death sooner where its heartbeats have been punctual (ADR 67).
+//!
+//! Only guests at Level 3 continue by this rule. If it errs, they lose their standby for a while, and nothing else.
+
+use std::time::Duration;
+
+use super::Master;
+use crate::ids::HostId;
+use crate::pool::{PoolState, Settings};
+use crate::time::Instant;
+
+/// Two heartbeats in a row are missing on all paths, and the second one by most of their interval.
+pub(super) const QUICK_DETECTION: Duration = Duration::from_millis(275);
+/// A gap of this length between heartbeats shows that a longer one can come.
+const LATE: Duration = Duration::from_millis(175);
+/// The rule is off for this long after such a gap.
+const AFTER_LATE: Duration = Duration::from_secs(600);
+/// The same after a host was dead. The usual detection time would not have helped with that gap either.
+const AFTER_ABSENCE: Duration = Duration::from_secs(5);
+/// If this host stands still for this long, heartbeats may wait for it.
+pub(super) const OWN_STALL: Duration = Duration::from_millis(100);
+
+/// How punctual one host has been.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Steadiness {
+    heard: Instant,
+    steady_from: Instant,
+}
+
+impl Steadiness {
+    pub(super) fn new(heard: Instant) -> Self {
+        Self { heard, steady_from: heard.after(AFTER_ABSENCE) }
+    }
+
+    /// On any path.
+    pub(super) fn hear(&mut self, at: Instant) {
+        let gap = at.since(self.heard);
+        if gap >= LATE {
+            let was_dead = gap >= Duration::from_millis(Settings::default().detection_ms);
+            self.steady_from = self.steady_from.max(at.after(if was_dead { AFTER_ABSENCE } else { AFTER_LATE }));
+        }
+        self.heard = self.heard.max(at);
+    }
+}
+
+impl Master {
+    /// Whether a host that was punctual has been silent for [`QUICK_DETECTION`]. Never in a pool whose times were raised.
+    pub(super) fn has_fallen_silent(&self, now: Instant, host: HostId, state: &PoolState) -> bool {
+        let usual = Settings::default();
+        let is_usual =
+            state.settings.detection_ms <= usual.detection_ms && state.settings.heartbeat_ms <= usual.heartbeat_ms;
+        let is_silent = |steadiness: &Steadiness| {
+            let since = self.stalled_at.map_or(steadiness.heard, |at| at.max(steadiness.heard));
+            steadiness.heard >= steadiness.steady_from && now.since(since) >= QUICK_DETECTION
+        };
+        is_usual && host != self.me && self.steadiness.get(&host).is_some_and(is_silent)
+    }
+
+    /// Whether this host should hurry to replace the pool master: that one has just fallen silent, and a guest of it could continue here.
+    /// Of several such hosts only the first one hurries, so that they do not split the votes.
+    #[must_use]
+    pub fn misses(&self, now: Instant, master: HostId, state: &PoolState) -> bool {
+        let of_master = || state.vms.values().filter(|vm| vm.authority.active == Some(master));
+        self.has_fallen_silent(now, master, state)
+            && self.steadiness.get(&master).is_some_and(|steadiness| now.since(steadiness.heard) < QUICK_DETECTION * 2)
+            && of_master().filter_map(|vm| vm.authority.memory).min() == Some(self.me)
+    }
+}
