@@ -54,7 +54,9 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
                 let may =
                     |answers: &[Answer]| may_stand(&situation, shared.log.last_log_id().map(position_of), answers);
                 // A host that is dead does not answer, and is not waited for.
-                let voters = other_voters(&shared);
+                let mut voters = other_voters(&shared);
+                // If the others do not agree yet, they are to be asked again at once.
+                voters.retain(|voter| !situation.hurries || Some(voter.0) != metrics.current_leader);
                 may(&ask_until(&shared, &voters, |answers| situation.role == Role::Host && may(answers)).await)
             }
         };

@@ -1,12 +1,13 @@
-//! Two small files in a VM's run folder, by which the Availability Manager and its host's daemon exchange signs of life and leases
+//! Small files in a VM's run folder, by which the Availability Manager and its host's daemon exchange signs of life and leases
 //! without waking each other.
 //!
 //! | file | written by | read by |
 //! |---|---|---|
 //! | `alive` | Availability Manager, several times a second | `evd`, before it renews all leases |
 //! | `lease` | `evd`, after each renewal | Availability Manager, when it needs to know whether the lease still holds |
+//! | `heard` | Availability Manager of a standby, whenever it hears the active one | `evd`, when the active host's heartbeats stop |
 //!
-//! The Availability Manager makes both. A file of an earlier start of the host is ignored: its times are readings of another clock.
+//! The Availability Manager makes them. A file of an earlier start of the host is ignored: its times are readings of another clock.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -22,9 +23,10 @@ use uuid::Uuid;
 use zerocopy::byteorder::little_endian::{U32, U64};
 use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
-/// Names of the two files in a VM's run folder.
+/// Names of the files in a VM's run folder.
 pub const ALIVE_FILE: &str = "alive";
 pub const LEASE_FILE: &str = "lease";
+const HEARD_FILE: &str = "heard";
 
 const MAGIC: [u8; 4] = *b"EVLS";
 /// - 1 (2026-12): the first.
@@ -34,7 +36,7 @@ const REPORT_WANTED: u32 = 1;
 /// A reader can see a half of what is being written; its checksum is wrong then.
 const READ_ATTEMPTS: u32 = 3;
 
-/// What is in either file; numbers are little-endian.
+/// What is in each file; numbers are little-endian.
 ///
 /// | offset | bytes | what |
 /// |---|---|---|
@@ -42,7 +44,7 @@ const READ_ATTEMPTS: u32 = 3;
 /// | 4 | 4 | version |
 /// | 8 | 16 | the kernel's identity of the host's present start |
 /// | 24 | 8 | generation of the record that this is about |
-/// | 32 | 8 | `alive`: when it was written; `lease`: when it was asked for. Boot-time clock, in nanoseconds |
+/// | 32 | 8 | `alive`, `heard`: when it was written; `lease`: when it was asked for. Boot-time clock, in nanoseconds |
 /// | 40 | 8 | length of the lease in milliseconds; 0: none |
 /// | 48 | 4 | 1: the pool master wants a report |
 /// | 52 | 4 | CRC-32C of all before |
@@ -82,7 +84,7 @@ impl Raw {
     }
 }
 
-/// One of the two files, open.
+/// One of the files, open.
 #[derive(Debug)]
 struct NoteFile {
     file: File,
@@ -183,6 +185,30 @@ impl LeaseFiles {
 pub fn sign_of_life(run_dir: &Path) -> Option<SignOfLife> {
     let raw = NoteFile::open(&run_dir.join(ALIVE_FILE)).ok()?.read()?;
     Some(SignOfLife { generation: Generation(raw.generation.get()), at: Instant(raw.at.get()) })
+}
+
+/// Where a standby notes that it has heard the active Availability Manager.
+#[derive(Debug)]
+pub struct HeardFile(NoteFile);
+
+impl HeardFile {
+    /// # Errors
+    /// The run folder can't be written to.
+    pub fn make(run_dir: &Path) -> io::Result<Self> {
+        NoteFile::make(&run_dir.join(HEARD_FILE)).map(Self)
+    }
+
+    /// # Errors
+    /// The file can't be written.
+    pub fn note(&self, at: Instant) -> io::Result<()> {
+        self.0.write(&Raw::new(self.0.boot, Generation(0), at, 0, 0))
+    }
+
+    /// The last note. `None`: there is none, or the standby is of an older release.
+    #[must_use]
+    pub fn last(run_dir: &Path) -> Option<Instant> {
+        Some(Instant(NoteFile::open(&run_dir.join(HEARD_FILE)).ok()?.read()?.at.get()))
+    }
 }
 
 /// Passes a lease on to the Availability Manager with this run folder.

@@ -186,7 +186,7 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
     running.heart = heart;
     let tasks = &mut running.tasks;
     let (app, member) = (|| Arc::clone(app), || Arc::clone(member));
-    tasks.spawn(master::run(member(), engine));
+    tasks.spawn(master::run(app(), member(), engine));
     tasks.spawn(heartbeat_targets::follow(member(), targets));
     tasks.spawn(consensus_group::reconcile(member()));
     tasks.spawn(isolation::watch(app(), member()));

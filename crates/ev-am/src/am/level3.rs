@@ -14,6 +14,7 @@ use ev_failpoint::{Step, reach};
 use ev_net::{Continued, OutputHold};
 use ev_vm::ram::{RamFile, TrackedMemory, find_library};
 use ev_vm::{GuestSpec, Memory};
+use ev_wire::lease::HeardFile;
 
 use super::devices::DeviceChange;
 use super::part::{Part, RunningGuest};
@@ -290,6 +291,7 @@ impl Am {
         }
         let Some(standby) = self.part.take_standby() else { return };
         tracing::info!("taking over from the guest's memory");
+        self.master.hurry();
         reach(Step::TakeoverBegun);
         let found = standby.take_over().await;
         self.part = Part::TakingOver { standby, found };
@@ -307,6 +309,7 @@ impl Am {
             make_spec: self.make_spec(),
             disks: self.disks.handles(),
             storage_timeout: Duration::from_millis(self.config.times.storage_timeout_ms) / LEVEL3_PART,
+            heard: HeardFile::make(&self.config.run_dir).ok(),
         };
         self.part = Part::Standby(Waiting::start(spec, self.outbox.wanted.clone()));
     }

@@ -15,7 +15,7 @@ use ev_core::time::Instant;
 use ev_failpoint::{Step, reach};
 use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::{GuestSpec, Qemu};
-use ev_wire::lease::boot_time;
+use ev_wire::lease::{HeardFile, boot_time};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -64,6 +64,8 @@ pub struct WaitingSpec {
     pub disks: DiskHandles,
     /// How long a disk here may take to make an epoch durable.
     pub storage_timeout: Duration,
+    /// Without it, the pool master waits for the whole detection time.
+    pub heard: Option<HeardFile>,
 }
 
 type Outcome = oneshot::Sender<Result<TakenOver, String>>;

@@ -15,7 +15,7 @@ use ev_wire::am::MemberEndpoint;
 use ev_wire::identity::Identity;
 use ev_wire::peer::{Directive, PeerRequest, PeerResponse, ProposeRefusal};
 use ev_wire::transport::PeerClient;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use finder::{Finder, Member};
@@ -90,6 +90,7 @@ pub struct MasterLink {
     members: watch::Sender<Endpoints>,
     interval: watch::Sender<Duration>,
     proposals: mpsc::Sender<Proposal>,
+    hurry: Arc<Notify>,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -105,10 +106,12 @@ impl MasterLink {
         let (members, members_seen) = watch::channel(endpoints(&client, members));
         let (interval, intervals) = watch::channel(interval);
         let (proposals, queue) = mpsc::channel(QUEUE_MAX);
-        let reporting = report_for_ever(reports_seen, members_seen.clone(), intervals, notices.clone());
+        let hurry = Arc::new(Notify::new());
+        let reporting =
+            report_for_ever(reports_seen, members_seen.clone(), intervals, Arc::clone(&hurry), notices.clone());
         let proposing = propose_for_ever(queue, members_seen, notices);
         let tasks = [tokio::spawn(reporting), tokio::spawn(proposing)];
-        Self { client, reports, members, interval, proposals, tasks }
+        Self { client, reports, members, interval, proposals, hurry, tasks }
     }
 
     /// Other members, or another interval.
@@ -120,6 +123,11 @@ impl MasterLink {
     /// Sends this report. It takes the place of one that no pool master has answered yet.
     pub fn report(&self, report: AmReport) {
         self.reports.send_replace(Some(report));
+    }
+
+    /// The pool master may have died, and clients wait for the lease. The newest report goes to all members at once.
+    pub fn hurry(&self) {
+        self.hurry.notify_one();
     }
 
     /// Asks for a change of the record; the answer comes as [`MasterNotice::Proposed`]. `false`: too many wait.
@@ -148,6 +156,7 @@ async fn report_for_ever(
     mut reports: watch::Receiver<Option<AmReport>>,
     members: watch::Receiver<Endpoints>,
     interval: watch::Receiver<Duration>,
+    hurry: Arc<Notify>,
     notices: mpsc::Sender<MasterNotice>,
 ) {
     let mut finder = Finder::default();
@@ -158,7 +167,16 @@ async fn report_for_ever(
         let request = PeerRequest::Report(Box::new(report.clone()));
         // After two intervals a newer report gets its turn.
         let limit = *interval.borrow() * 2;
-        if let Some(answer) = finder.ask(&members, &request, limit).await
+        let answer = tokio::select! {
+            biased;
+            () = hurry.notified() => {
+                finder = Finder::default();
+                reports.mark_changed();
+                continue;
+            }
+            answer = finder.ask(&members, &request, limit) => answer,
+        };
+        if let Some(answer) = answer
             && let PeerResponse::Directive(directive) = answer.response
         {
             if master.replace(answer.master) != Some(answer.master) {

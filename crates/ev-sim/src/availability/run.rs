@@ -140,7 +140,12 @@ fn tick_master(world: &mut World, index: usize) {
     }
     let mut commands = Vec::new();
     let term = world.term;
-    world.hosts[index].master.tick(now, world.now_ms, &world.state, &mut commands);
+    let master = &mut world.hosts[index].master;
+    for vm in master.doubted(now, &world.state) {
+        // Whether it is true or not, no harm may come of it.
+        master.standby_heard(vm, now.before(std::time::Duration::from_millis(world.rng.within(0..600))));
+    }
+    master.tick(now, world.now_ms, &world.state, &mut commands);
     for command in commands {
         world.send(InFlight::Commit { by: index, term, command });
     }

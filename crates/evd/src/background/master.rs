@@ -12,10 +12,12 @@ use ev_core::report::AmReport;
 use ev_core::time::Instant;
 use ev_core::troubles::Answered;
 use ev_pool::{Leadership, VoterRole};
+use ev_wire::lease::HeardFile;
 use ev_wire::peer::{DirectedVm, Directive, RenewAnswer, RenewCall};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use crate::app::App;
 use crate::host::clock;
 use crate::pool::branch;
 use crate::pool::master::{Engine, Question};
@@ -39,7 +41,7 @@ struct Refused {
 }
 
 /// Runs until the task is ended.
-pub async fn run(member: Arc<Member>, engine: Engine) {
+pub async fn run(app: Arc<App>, member: Arc<Member>, engine: Engine) {
     let mut work = Work {
         engine: Master::new(member.host),
         term: 0,
@@ -48,6 +50,7 @@ pub async fn run(member: Arc<Member>, engine: Engine) {
         voters: JoinSet::new(),
         voters_asked: None,
         told_at: None,
+        app,
         member,
     };
     work.run(engine.0).await;
@@ -65,6 +68,7 @@ struct Work {
     voters: JoinSet<BTreeMap<MemberId, Answered>>,
     voters_asked: Option<Instant>,
     told_at: Option<Instant>,
+    app: Arc<App>,
     member: Arc<Member>,
 }
 
@@ -196,6 +200,11 @@ impl Work {
         }
         let mut commands = Vec::new();
         let (now, state) = (clock::now(), self.member.state());
+        for vm in self.engine.doubted(now, &state) {
+            if let Some(at) = HeardFile::last(&self.app.vm_run(vm)) {
+                self.engine.standby_heard(vm, at);
+            }
+        }
         if self.told_at.is_none_or(|told_at| now.since(told_at) >= TELL_INTERVAL) {
             self.told_at = Some(now);
             self.engine.tick(now, clock::unix_ms_now(), &state, &mut commands);

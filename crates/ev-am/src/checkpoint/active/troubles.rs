@@ -12,7 +12,7 @@ const MISSED_SHOWN: Duration = Duration::from_secs(24 * 3_600);
 pub const MISSED: &str = "a check found a change in the guest's memory that no checkpoint had carried";
 
 const WITH_RECLAIM: &str = "checkpoints search all of the guest's memory, which makes pauses longer, because this host may \
-                         swap or reclaim it. Switch swap and DAMON off, and then move the VM to the other host";
+                         swap or reclaim it. Switch off swap, DAMON and NUMA demotion, and then move the VM to the other host";
 const WITHOUT_LOG: &str = "checkpoints search all of the guest's memory, which makes pauses longer, because its QEMU was \
                            started without KVM's log of written pages. Move the VM to the other host with ev vm-move";
 

@@ -40,6 +40,8 @@ impl Driver {
             LaneMessage::Clock { session, reading } => {
                 if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
                     held.clock.heard(reading, boot_time());
+                    // An old note is ignored.
+                    let _ = self.spec.heard.as_ref().map(|file| file.note(boot_time()));
                 }
                 // The only reason for which the engine gives up on a reading.
                 let before = std::mem::replace(&mut self.why, STORAGE_HANGS.to_owned());

@@ -15,6 +15,7 @@ fn driver() -> Driver {
         make_spec,
         disks: Vec::new(),
         storage_timeout: APPLY_TIME_MAX,
+        heard: None,
     };
     Driver::new(spec, mpsc::channel(QUEUE_MAX).0)
 }

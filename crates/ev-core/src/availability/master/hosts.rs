@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::snapshots::REPORT_FRESH;
-use super::steady::QUICK_DETECTION;
 use super::{Master, with_allowance};
 use crate::ids::HostId;
 use crate::pool::PoolState;
@@ -115,10 +114,7 @@ impl Master {
         let last_report = self.reports.get(&(vm.id, active)).map(|(at, _)| *at).max(self.awake_since);
         let silence = |last: Option<Instant>| last.map_or(Duration::MAX, |at| now.since(at));
         // Not for a guest that is to end: that one can wait.
-        if self.can_go_on(now, vm, state).is_some()
-            && self.has_fallen_silent(now, active, state)
-            && silence(last_report) >= QUICK_DETECTION
-        {
+        if self.is_missed(now, vm, state) && self.can_go_on(now, vm, state).is_some() {
             return true;
         }
         match self.host_view(now, active, state) {

@@ -117,6 +117,7 @@ pub struct Master {
     heard: BTreeMap<(HostId, Path), Instant>,
     first_heard: BTreeMap<HostId, Instant>,
     steadiness: BTreeMap<HostId, steady::Steadiness>,
+    standbys_heard: BTreeMap<VmId, Instant>,
     /// When this engine last ran late.
     stalled_at: Option<Instant>,
     /// Since when hosts that were never heard are awaited.
@@ -187,6 +188,7 @@ impl Master {
             heard: BTreeMap::new(),
             first_heard: BTreeMap::new(),
             steadiness: BTreeMap::new(),
+            standbys_heard: BTreeMap::new(),
             stalled_at: None,
             awaited: BTreeMap::new(),
             reports: BTreeMap::new(),
@@ -365,6 +367,7 @@ impl Master {
     fn forget_what_is_gone(&mut self, state: &PoolState) {
         self.reports.retain(|(vm, host), _| state.vms.get(vm).is_some_and(|vm| vm.hosts.contains(host)));
         self.granted_until.retain(|vm, _| state.vms.contains_key(vm));
+        self.standbys_heard.retain(|vm, _| state.vms.contains_key(vm));
         self.restarts.retain(|vm, _| state.vms.contains_key(vm));
         self.reboots.retain(|vm, _| state.vms.contains_key(vm));
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));

@@ -5,18 +5,24 @@
 use std::time::Duration;
 
 use super::Master;
-use crate::ids::HostId;
+use crate::ids::{HostId, VmId};
 use crate::pool::{PoolState, Settings};
 use crate::time::Instant;
+use crate::vm::Vm;
 
 /// Two heartbeats in a row are missing on all paths, and the second one by most of their interval.
-pub(super) const QUICK_DETECTION: Duration = Duration::from_millis(275);
+const QUICK_DETECTION: Duration = Duration::from_millis(275);
+/// The guest's Availability Manager must be silent for this long, too. Otherwise only its host's daemon has ended. It sends its
+/// standby a message every 125 ms or sooner.
+const MANAGER_SILENT: Duration = Duration::from_millis(225);
+/// A standby that heard nothing for this long before the last heartbeat has no session, so its silence means nothing.
+const NOTE_AGE_MAX: Duration = Duration::from_secs(1);
 /// A gap of this length between heartbeats shows that a longer one can come.
 const LATE: Duration = Duration::from_millis(175);
 /// The rule is off for this long after such a gap.
 const AFTER_LATE: Duration = Duration::from_secs(600);
 /// The same after a host was dead. The usual detection time would not have helped with that gap either.
-const AFTER_ABSENCE: Duration = Duration::from_secs(5);
+const AFTER_ABSENCE: Duration = Duration::from_secs(2);
 /// If this host stands still for this long, heartbeats may wait for it.
 pub(super) const OWN_STALL: Duration = Duration::from_millis(100);
 
@@ -45,7 +51,7 @@ impl Steadiness {
 
 impl Master {
     /// Whether a host that was punctual has been silent for [`QUICK_DETECTION`]. Never in a pool whose times were raised.
-    pub(super) fn has_fallen_silent(&self, now: Instant, host: HostId, state: &PoolState) -> bool {
+    fn has_fallen_silent(&self, now: Instant, host: HostId, state: &PoolState) -> bool {
         let usual = Settings::default();
         let is_usual =
             state.settings.detection_ms <= usual.detection_ms && state.settings.heartbeat_ms <= usual.heartbeat_ms;
@@ -56,13 +62,42 @@ impl Master {
         is_usual && host != self.me && self.steadiness.get(&host).is_some_and(is_silent)
     }
 
+    /// The guests that could continue on this host, and whose active host has fallen silent. Call [`Self::standby_heard`] for each of
+    /// them before the next decision.
+    #[must_use]
+    pub fn doubted(&self, now: Instant, state: &PoolState) -> Vec<VmId> {
+        state.vms.values().filter(|vm| self.is_doubted(now, vm, state)).map(|vm| vm.id).collect()
+    }
+
+    fn is_doubted(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
+        let record = &vm.authority;
+        record.memory == Some(self.me) && record.active.is_some_and(|active| self.has_fallen_silent(now, active, state))
+    }
+
+    /// When the VM's standby on this host last heard the active Availability Manager.
+    pub fn standby_heard(&mut self, vm: VmId, at: Instant) {
+        self.standbys_heard.insert(vm, at);
+    }
+
+    /// Whether both the active host's daemon and the guest's Availability Manager have fallen silent.
+    pub(super) fn is_missed(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
+        let Some(active) = vm.authority.active.filter(|_| self.is_doubted(now, vm, state)) else { return false };
+        let (Some(heard), Some(host)) = (self.standbys_heard.get(&vm.id), self.steadiness.get(&active)) else {
+            return false;
+        };
+        let reported = self.reports.get(&(vm.id, active)).map_or(*heard, |(at, _)| *at);
+        host.heard.since(*heard) < NOTE_AGE_MAX && now.since(reported.max(*heard)) >= MANAGER_SILENT
+    }
+
     /// Whether this host should hurry to replace the pool master: that one has just fallen silent, and a guest of it could continue here.
     /// Of several such hosts only the first one hurries, so that they do not split the votes.
     #[must_use]
     pub fn misses(&self, now: Instant, master: HostId, state: &PoolState) -> bool {
         let of_master = || state.vms.values().filter(|vm| vm.authority.active == Some(master));
-        self.has_fallen_silent(now, master, state)
-            && self.steadiness.get(&master).is_some_and(|steadiness| now.since(steadiness.heard) < QUICK_DETECTION * 2)
+        self.steadiness
+            .get(&master)
+            .is_some_and(|host| (QUICK_DETECTION..QUICK_DETECTION * 2).contains(&now.since(host.heard)))
             && of_master().filter_map(|vm| vm.authority.memory).min() == Some(self.me)
+            && of_master().any(|vm| self.is_missed(now, vm, state))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::tests::{Bench, at};
 use super::tests_memory::{CONTINUE, held};
-use crate::pool::fixtures::{H1, H2};
+use crate::pool::fixtures::{H1, H2, vm_id};
 
 fn steady() -> Bench {
     let mut bench = held();
@@ -17,10 +17,15 @@ fn gap(bench: &mut Bench, gap_ms: u64) {
     bench.beating = vec![H1, H2];
 }
 
+fn dies(bench: &mut Bench) {
+    bench.host_1_dies();
+    bench.master.standby_heard(vm_id(1), at(bench.now_ms));
+}
+
 /// The bench looks every 50 ms.
 fn detection_ms(mut bench: Bench) -> u64 {
     let died_ms = bench.now_ms;
-    bench.host_1_dies();
+    dies(&mut bench);
     assert_eq!(bench.pass(60_000), [(1, CONTINUE)]);
     bench.now_ms - died_ms
 }
@@ -39,7 +44,32 @@ fn a_late_heartbeat_ends_that_for_ten_minutes_and_a_death_for_seconds() {
         detection_ms(bench)
     };
     assert_eq!([after(150, 100), after(200, 599_000), after(200, 601_000)], [300, 400, 300]);
-    assert_eq!([after(3_000, 4_000), after(3_000, 6_000)], [400, 300]);
+    assert_eq!([after(3_000, 1_500), after(3_000, 2_500)], [400, 300]);
+}
+
+#[test]
+fn a_daemon_that_ends_alone_causes_no_takeover_although_reports_are_rare() {
+    let mut bench = steady();
+    let reports = std::mem::take(&mut bench.reporting);
+    bench.beating = vec![H2];
+    for step in 1..=40 {
+        bench.reporting = if step % 7 == 0 { reports.clone() } else { Vec::new() };
+        if step % 2 == 0 {
+            bench.master.standby_heard(vm_id(1), at(bench.now_ms));
+        }
+        assert_eq!(bench.pass(50), [], "after {step} steps");
+    }
+    assert_eq!(bench.master.doubted(at(bench.now_ms), &bench.state), [vm_id(1)]);
+}
+
+#[test]
+fn without_a_recent_note_of_the_standby_the_detection_time_holds() {
+    for note_ms in [None, Some(0)] {
+        let mut bench = steady();
+        note_ms.into_iter().for_each(|ms| bench.master.standby_heard(vm_id(1), at(ms)));
+        bench.host_1_dies();
+        assert_eq!(bench.pass(350), []);
+    }
 }
 
 #[test]
@@ -52,7 +82,7 @@ fn a_detection_time_that_was_raised_holds() {
 #[test]
 fn the_time_for_which_the_master_stood_still_does_not_count() {
     let mut bench = steady();
-    bench.host_1_dies();
+    dies(&mut bench);
     bench.now_ms += 100;
     assert_eq!(bench.pass(250), []);
 }
@@ -61,7 +91,7 @@ fn the_time_for_which_the_master_stood_still_does_not_count() {
 fn only_a_host_that_holds_a_guests_memory_hurries_to_replace_the_master_and_only_at_first() {
     let misses = |mut bench: Bench| {
         bench.master.deposed();
-        bench.host_1_dies();
+        dies(&mut bench);
         [250, 50, 200, 50]
             .map(|ms| bench.pass(ms).is_empty() && bench.master.misses(at(bench.now_ms), H1, &bench.state))
     };
