@@ -30,6 +30,8 @@ use crate::gate::FrameGate;
 use delay::Delays;
 use last::Last;
 
+pub(crate) use last::is_tcp;
+
 pub use delay::{AddedDelay, DELAYS_MAX};
 
 /// Number of an epoch, over all sessions.

@@ -1,7 +1,7 @@
 //! Tests a standby's pump: it keeps frames for the guest, and sends the guest's last frames again.
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ev_net::{Continued, NicPump};
 use ev_types::ids::MacAddress;
@@ -45,7 +45,8 @@ fn a_guest_that_continues_gets_what_came_after_its_checkpoint_once_its_answers_c
         let pump = NicPump::start_keeping(place.spec()).unwrap();
         // The pump has noted the time of the first frame when it has read the second one.
         arrive(&place, &[to(GUEST, 0), frame(PEER, 0, 60)]).await;
-        let since = Instant::now();
+        // The frame is no TCP, and came too soon after the checkpoint.
+        let since = Instant::now() - Duration::from_millis(100);
         // More than QEMU's socket and the pump's buffer hold.
         let kept: Vec<_> = (1..800).map(|number| to(GUEST, number)).collect();
         arrive(&place, &[to(MacAddress([0x52, 0x54, 0, 0, 0, 9]), 0)]).await;

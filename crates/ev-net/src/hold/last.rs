@@ -14,7 +14,7 @@ pub(super) struct Last {
     bytes: usize,
 }
 
-fn is_tcp(frame: &[u8]) -> bool {
+pub(crate) fn is_tcp(frame: &[u8]) -> bool {
     match frame.get(12..) {
         // With a tag of a VLAN.
         Some([0x81, 0x00, _, _, rest @ ..] | rest) => match rest {

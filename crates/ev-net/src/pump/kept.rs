@@ -9,6 +9,10 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::hold::is_tcp;
+
+/// The pump can read a frame this much later than the old host has got it. Only TCP is sure to ignore a second copy.
+const LATE_MAX: Duration = Duration::from_millis(100);
 /// The oldest frames are dropped beyond this.
 const BYTES_MAX: usize = 1 << 20;
 /// Memory that a frame needs in addition to its own bytes (approximate).
@@ -61,9 +65,9 @@ impl KeptFrames {
         Some(frame)
     }
 
+    /// Forgets the frames that the guest may have got before this instant.
     pub(super) fn forget_before(&mut self, since: Instant) {
-        while self.frames.front().is_some_and(|(at, _)| *at < since) {
-            self.pop();
-        }
+        self.frames.retain(|(at, frame)| *at >= if is_tcp(frame) { since } else { since + LATE_MAX });
+        self.bytes = self.frames.iter().map(|(_, frame)| frame.len() + FRAME_COST_BYTES).sum();
     }
 }
