@@ -111,6 +111,16 @@ impl Disk {
         Ok(())
     }
 
+    /// Reads or writes the blocks with these numbers, and returns how many.
+    pub fn move_blocks(&self, writes: bool, block_bytes: usize, blocks: impl Iterator<Item = u64>) -> io::Result<u64> {
+        let mut bytes = Aligned::of(&random_bytes(1, block_bytes));
+        let one = |block| match offset(block, block_bytes)? {
+            start if writes => self.file.write_all_at(bytes.bytes(), start).map(|()| 1),
+            start => self.file.read_exact_at(bytes.bytes_mut(), start).map(|()| 1),
+        };
+        blocks.map(one).sum()
+    }
+
     /// Where the first chunk is that does not hold the seed's bytes.
     pub fn check(&self, first: u64, count: u64, seed: u64) -> io::Result<Option<u64>> {
         let mut found = Aligned::new(CHUNK_BYTES);

@@ -20,6 +20,7 @@
 //! | `on DISK write SLOT VALUE`, `on DISK read SLOT` | the same as without `on DISK`, on the disk of that name, which is open only meanwhile |
 //! | `eject DISK` | `ejected DISK` once its slot is switched off, as an administrator of the guest can do it |
 //! | `address NIC ADDRESS/N` | `address NIC ADDRESS/N` once that NIC has the address, and answers for it alone |
+//! | `speed read KIB THREADS MS`, `speed write KIB THREADS MS`, `speed memory MS` | `speed COUNT`: what it did in that time (`speed.rs`) |
 //! | `reboot`, `poweroff` | the line goes away |
 //!
 //! Anything else is answered with `error …`.
@@ -32,6 +33,7 @@ mod memory;
 mod record;
 mod service;
 mod setup;
+mod speed;
 mod writer;
 
 use std::net::TcpListener;
@@ -56,6 +58,7 @@ fn main() {
     counter::start(&command_line);
     writer::start(&command_line);
     setup::configure_network(&command_line);
+    speed::start(&command_line);
     let service = Arc::new(service::Service::new(boot_id, disk::find(), verified));
     match TcpListener::bind(("0.0.0.0", PORT)) {
         Ok(listener) => {

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::system::{RebootCommand, reboot};
 
@@ -12,7 +12,7 @@ use crate::disk::Disk;
 use crate::firmware;
 use crate::memory::Verified;
 use crate::record::{self, Content};
-use crate::setup;
+use crate::{setup, speed};
 
 /// What all connections share.
 #[derive(Debug)]
@@ -129,6 +129,11 @@ impl Service {
                 Some(text) => format!("entry {number} {text}"),
                 None => format!("none {number}"),
             },
+            ["speed", "memory", ms] => format!("speed {}", speed::memory(Duration::from_millis(ms.parse()?))),
+            ["speed", kind @ ("read" | "write"), kib, threads, ms] => {
+                let time = Duration::from_millis(ms.parse()?);
+                format!("speed {}", speed::disk(self.disk()?, kind == "write", kib.parse()?, threads.parse()?, time)?)
+            }
             ["reboot"] => end(RebootCommand::Restart)?,
             ["poweroff"] => end(RebootCommand::PowerOff)?,
             _ => return Err(CommandError::Unknown),
