@@ -196,11 +196,12 @@ pub fn decode(bytes: &[u8]) -> Result<(u32, Form<'_>, &[u8]), BadEntry> {
 }
 
 /// Whether all of `bytes` are entries that can be applied to pages with a number below `pages`. Nothing is applied before that is known.
+/// Returns how many they are.
 ///
 /// # Errors
 /// They are not.
-pub fn check(bytes: &[u8], pages: u32) -> Result<(), BadEntry> {
-    let mut rest = bytes;
+pub fn check(bytes: &[u8], pages: u32) -> Result<usize, BadEntry> {
+    let (mut rest, mut count) = (bytes, 0);
     while !rest.is_empty() {
         let (number, form, next) = decode(rest)?;
         if number >= pages {
@@ -210,9 +211,9 @@ pub fn check(bytes: &[u8], pages: u32) -> Result<(), BadEntry> {
             Form::Zero | Form::Whole(_) | Form::Patch(_) => {}
             Form::Packed(packed) | Form::PackedDifference(packed) => packed.unpack(&mut [0; PAGE_BYTES])?,
         }
-        rest = next;
+        (rest, count) = (next, count + 1);
     }
-    Ok(())
+    Ok(count)
 }
 
 /// The first run: where, what, and the rest.
@@ -301,7 +302,7 @@ mod tests {
             } else {
                 let (decoded, form, rest) = decode(&out).unwrap();
                 prop_assert_eq!((decoded, rest.len()), (number, 0));
-                prop_assert_eq!(check(&out, number + 1), Ok(()));
+                prop_assert_eq!(check(&out, number + 1), Ok(1));
                 prop_assert_eq!(check(&out, number), Err(BadEntry));
                 let mut page = old;
                 apply(form, &mut page).unwrap();

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use ev_engines::checkpoint::{Epoch, Session};
 use ev_failpoint::{Step, reach};
+use ev_vm::ram::{Headroom, PAGE_BYTES};
 use ev_wire::frame::{Frame, FrameError, FrameKind};
 use tokio::sync::mpsc;
 
@@ -37,6 +38,8 @@ pub enum ReceiveError {
     Entry(#[from] BadEntry),
     #[error(transparent)]
     Image(#[from] ImageError),
+    #[error("the standby ran out of memory: {0}")]
+    NoMemory(io::Error),
     #[error("no thread for the memory stream: {0}")]
     Thread(io::Error),
 }
@@ -171,11 +174,13 @@ struct Reader<S> {
     /// Of the memory that the session is for.
     pages: u32,
     total: Arc<AtomicU64>,
+    headroom: Headroom,
 }
 
 impl<S: io::Read> Reader<S> {
     fn new(stream: S, open: Arc<Mutex<Option<Open>>>, notices: mpsc::Sender<StagedNotice>) -> Self {
-        Self { stream, open, notices, epoch: Arriving::default(), pages: 0, total: Arc::default() }
+        let (epoch, headroom) = (Arriving::default(), Headroom::default());
+        Self { stream, open, notices, epoch, pages: 0, total: Arc::default(), headroom }
     }
 
     fn run(&mut self) -> Result<(), ReceiveError> {
@@ -211,7 +216,13 @@ impl<S: io::Read> Reader<S> {
         let (session, epoch, entries) = wire::split_body(&frame.body).ok_or(ReceiveError::Short)?;
         let open = self.check(session, epoch)?;
         // Of an epoch that can't be applied as a whole nothing is applied.
-        entry::check(entries, if frame.kind == wire::STATE { state_pages_max() } else { self.pages })?;
+        let pages = entry::check(entries, if frame.kind == wire::STATE { state_pages_max() } else { self.pages })?;
+        // Each of them can be new in the image.
+        if let Err(error) = self.headroom.take(frame.body.len() + pages * PAGE_BYTES) {
+            let error = ReceiveError::NoMemory(error);
+            let _ = self.notices.blocking_send(StagedNotice::Failed { session, why: error.to_string() });
+            return Err(error);
+        }
         self.epoch.hash.update(&frame.body);
         if epoch == Epoch::FIRST {
             // Nothing of this session could be gone on from yet, so nothing is lost if it does not arrive as a whole.

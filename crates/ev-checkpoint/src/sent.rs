@@ -6,12 +6,15 @@
 //! The cache grows to the size of a larger epoch. Sending all its pages whole would hold the guest's answers for seconds.
 
 use ev_engines::checkpoint::Epoch;
-use ev_vm::ram::{PAGE_BYTES, PageBytes};
+use ev_vm::ram::{Headroom, PAGE_BYTES, PageBytes};
 
 /// Values of [`Note::place`]. All higher ones are places in the cache, counted from [`FIRST_PLACE`].
 const NEVER_SENT: u32 = 0;
 const FORGOTTEN: u32 = 1;
 const FIRST_PLACE: u32 = 2;
+
+/// The cache grows only while the host has this much memory left. The checkpoints themselves need it more.
+const AVAILABLE_BYTES_MIN: u64 = 1 << 30;
 
 /// Where the cache has one page, and when the active host last sent that page.
 #[derive(Debug, Clone, Copy, Default)]
@@ -39,6 +42,9 @@ pub struct SentPages {
     epoch_pages: usize,
     /// The place that is offered to the next page.
     offered: usize,
+    headroom: Headroom,
+    /// The host was short of memory once, so the cache does not grow beyond its usual size any more.
+    is_full: bool,
 }
 
 fn index(number: u32) -> usize {
@@ -56,6 +62,8 @@ impl SentPages {
             cached_usual: index(cached_usual),
             epoch_pages: 0,
             offered: 0,
+            is_full: false,
+            headroom: Headroom::keeping(AVAILABLE_BYTES_MIN),
         }
     }
 
@@ -124,7 +132,10 @@ impl SentPages {
     /// A place for a page that is not cached. The page that had the place is forgotten.
     fn free_place(&mut self, wanting: Note, now: u32) -> Option<usize> {
         if self.cache.len() < self.cached_max() {
-            return Some(self.cache.len());
+            if self.cache.len() < self.cached_usual || !self.is_full && self.headroom.take(PAGE_BYTES).is_ok() {
+                return Some(self.cache.len());
+            }
+            self.is_full = true;
         }
         let place = self.offered.checked_rem(self.owners.len())?;
         let owner = self.notes[self.owners[place]];
@@ -180,6 +191,16 @@ mod tests {
         assert_eq!(cached(&sent).len(), 900);
         (0..100).for_each(|_| sent.prepare_for(1));
         assert!(cached(&sent).len() <= 5 && sent.cache.capacity() <= 5, "{:?}", cached(&sent));
+    }
+
+    #[test]
+    fn the_cache_stops_growing_on_a_host_that_is_short_of_memory() {
+        let mut sent = SentPages { headroom: Headroom::keeping(u64::MAX), ..SentPages::new(20_000, 4) };
+        for epoch in 2..5 {
+            sent.prepare_for(20_000);
+            send(&mut sent, 0..20_000, epoch);
+        }
+        assert!(sent.cache.len() <= 4 + (16 << 20) / PAGE_BYTES, "{}", sent.cache.len());
     }
 
     proptest! {

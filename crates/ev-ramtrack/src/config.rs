@@ -1,6 +1,6 @@
-//! What the library is told, by one environment variable.
+//! What the library is told, by two environment variables.
 //!
-//! `EVENKEEL_RAMTRACK=1 report=FD clock=FD uffd=FD others=track|leave queues=fast board=FD ram=DEV:INO ram=DEV:INO …`
+//! `EVENKEEL_RAMTRACK=1 report=FD clock=FD uffd=FD others=track|leave ram=DEV:INO ram=DEV:INO …`
 //!
 //! - `1`: version of this format.
 //! - `report`: inherited descriptor, open for appending, for the report lines (see `report.rs`).
@@ -9,9 +9,12 @@
 //! - `uffd`: inherited descriptor of `/dev/userfaultfd`; left out: the system call is tried.
 //! - `others`: whether other memory files (memfd) that QEMU maps shared and writable are guest memory too: so they are
 //!   with `-machine aux-ram-share=on`.
+//! - `ram`: a file of guest memory, by its `st_dev` and `st_ino` in decimal digits.
+//!
+//! `EVENKEEL_RAMTRACK_OFFERS=queues=fast board=FD` has what a library may ignore. So an earlier library still works after a downgrade.
+//!
 //! - `queues`: this version of QEMU has the tables that `queues.rs` knows. Left out: they stay as they are.
 //! - `board`: inherited descriptor of the file of `log/board.rs`. Left out: KVM's dirty log is not used.
-//! - `ram`: a file of guest memory, by its `st_dev` and `st_ino` in decimal digits.
 
 use crate::sys::FileId;
 
@@ -38,26 +41,25 @@ pub(crate) struct Config {
 
 impl Config {
     /// `None`: malformed.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str, offers: &str) -> Option<Self> {
         let mut words = text.split(' ');
         if words.next() != Some(FORMAT_VERSION) {
             return None;
         }
         let mut report = None;
         let files = [None; FILES_MAX];
-        let (clock, uffd_device, board) = (None, None, None);
+        let board = offers.split(' ').find_map(|word| word.strip_prefix("board=")?.parse().ok());
+        let knows_queues = offers.split(' ').any(|word| word == "queues=fast");
         let mut config =
-            Self { report: -1, clock, uffd_device, board, others: Others::Leave, knows_queues: false, files };
+            Self { report: -1, clock: None, uffd_device: None, board, others: Others::Leave, knows_queues, files };
         for word in words {
             let (name, value) = word.split_once('=')?;
             match name {
                 "report" => report = Some(value.parse().ok()?),
                 "clock" => config.clock = Some(value.parse().ok()?),
-                "board" => config.board = Some(value.parse().ok()?),
                 "uffd" => config.uffd_device = Some(value.parse().ok()?),
                 "others" if value == "track" => config.others = Others::Track,
                 "others" if value == "leave" => config.others = Others::Leave,
-                "queues" if value == "fast" => config.knows_queues = true,
                 "ram" => {
                     let (device, inode) = value.split_once(':')?;
                     let file = FileId { device: device.parse().ok()?, inode: inode.parse().ok()? };

@@ -38,7 +38,7 @@ static CLOCK: Mutex<Clock> = Mutex::new(Clock::new());
 
 extern "C" fn load() {
     let Some(text) = sys::variable(c"EVENKEEL_RAMTRACK") else { return };
-    let Some(config) = Config::parse(text) else {
+    let Some(config) = Config::parse(text, sys::variable(c"EVENKEEL_RAMTRACK_OFFERS").unwrap_or_default()) else {
         // Where to report to is not known; standard error is QEMU's log.
         report::failed(libc::STDERR_FILENO, Step::Variable, libc::EINVAL);
         return;

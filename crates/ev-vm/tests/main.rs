@@ -4,6 +4,7 @@ mod boot_order;
 mod checkpoint;
 mod clock;
 mod ends;
+mod frames;
 mod guest;
 mod isolation;
 mod kvm;

@@ -167,6 +167,9 @@ impl Capture {
     /// The memory can't be tracked, or QEMU does not answer.
     pub fn start(guest: &Guest, threads: usize) -> Result<Self, CaptureError> {
         let tracker = Arc::new(RamTracker::open(guest.pid())?);
+        if let Err(error) = super::sockets::enlarge(guest.pid()) {
+            tracing::warn!(%error, "could not enlarge QEMU's network buffers; a checkpoint can drop frames of the guest");
+        }
         let connect = |path: PathBuf| DirectQmp::connect(&path, CONNECT_TIME_MAX);
         let (qmp, save) = (connect(guest.paths().checkpoint_qmp())?, connect(guest.paths().save_qmp())?);
         let checkpointer = Checkpointer::new(qmp, save, Arc::clone(&tracker))?;

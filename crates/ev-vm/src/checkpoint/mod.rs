@@ -5,6 +5,7 @@ mod flash;
 mod pause;
 mod processors;
 mod saving;
+mod sockets;
 mod spare;
 mod standby;
 mod stream;

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use super::blocks::{Addresses, PageNumber};
 use super::board::{Board, Order, Ordered};
 use super::faults::FaultCounter;
 use super::page_tables::PageTables;
-use super::reclaim::Reclaim;
+use super::reclaim::NoReclaim;
 use super::sys::Find;
 
 /// With more page tables, QEMU's view is renewed in the next pause. To search one takes about a microsecond.
@@ -28,26 +27,19 @@ pub(super) struct KvmLog {
     pub board: Board,
     /// QEMU's view.
     view: Addresses,
-    reclaim: Reclaim,
-    /// Once Linux could unmap a written page, all of the view is armed and searched.
-    searches_all: AtomicBool,
+    /// `None`: Linux could unmap a written page, so all of the view is armed and searched.
+    no_reclaim: Option<NoReclaim>,
     /// The page tables that the view has, by the first page of each.
     tables: Mutex<BTreeSet<u32>>,
 }
 
 impl KvmLog {
-    pub(super) fn new(board: Board, view: Addresses, pid: u32) -> Self {
-        Self {
-            board,
-            view,
-            reclaim: Reclaim::of_process(pid),
-            searches_all: AtomicBool::new(false),
-            tables: Mutex::default(),
-        }
+    pub(super) fn new(board: Board, view: Addresses, no_reclaim: Option<NoReclaim>) -> Self {
+        Self { board, view, no_reclaim, tables: Mutex::default() }
     }
 
     pub(super) fn searches_all(&self) -> bool {
-        self.searches_all.load(Ordering::Relaxed)
+        self.no_reclaim.is_none()
     }
 
     /// Has KVM log, and forgets what devices have written.
@@ -68,29 +60,23 @@ impl KvmLog {
     }
 
     fn collect_from_devices(&self, tables: &PageTables, faults: &FaultCounter) -> io::Result<()> {
-        if !self.searches_all() {
-            let mut known = self.tables();
-            tables.runs(self.view, Find::MappedAndRearm, |first: PageNumber, count| {
-                self.board.mark(first, count);
-                // A device's first read of a page counts as a write too.
-                known.extend(first.0 / TABLE_PAGES..(first.0 + count).div_ceil(TABLE_PAGES));
-            })?;
-            // Asked afterwards, so that the answer covers the search.
-            if !self.reclaim.is_possible(faults)? {
-                return Ok(());
-            }
-            self.searches_all.store(true, Ordering::Relaxed);
-        }
-        tables.runs(self.view, Find::AllAndRearm, |first, count| self.board.mark(first, count))
+        let Some(no_reclaim) = &self.no_reclaim else {
+            return tables.runs(self.view, Find::AllAndRearm, |first, count| self.board.mark(first, count));
+        };
+        let mut known = self.tables();
+        tables.runs(self.view, Find::MappedAndRearm, |first: PageNumber, count| {
+            self.board.mark(first, count);
+            // A device's first read of a page counts as a write too.
+            known.extend(first.0 / TABLE_PAGES..(first.0 + count).div_ceil(TABLE_PAGES));
+        })?;
+        // Asked afterwards, so that the answer covers the search.
+        no_reclaim.check(faults)
     }
 
     /// Frees the page tables of QEMU's view if it has many. The guest must be stopped: a write during this would be missed.
     pub(super) fn free_tables(&self, tables: &PageTables, faults: &FaultCounter) -> io::Result<()> {
-        if self.tables().len() <= TABLES_MAX || self.searches_all() {
-            return Ok(());
-        }
-        self.collect_from_devices(tables, faults)?;
-        if !self.searches_all() {
+        if self.tables().len() > TABLES_MAX {
+            self.collect_from_devices(tables, faults)?;
             self.wait(self.board.order(Order::Renew)?, ORDER_TIME_MAX, faults)?;
             self.tables().clear();
         }

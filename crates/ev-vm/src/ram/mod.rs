@@ -13,6 +13,7 @@ mod blocks;
 mod board;
 mod faults;
 mod file;
+mod headroom;
 mod kvm_log;
 mod linux;
 mod page_tables;
@@ -26,6 +27,7 @@ mod trial;
 
 pub use blocks::{BlockLayout, GuestMemory, PAGES_MAX, PageNumber, RamLayout, TrackError};
 pub use file::{FileId, RamFile};
+pub use headroom::Headroom;
 pub use linux::{LINUX_MIN, linux_version};
 pub use prepare::{TrackedMemory, find_library};
 pub use staging::{PARTS_MAX, StagedPage, Staging};

@@ -1,4 +1,4 @@
-//! What QEMU inherits so that its memory can be tracked and its device state be taken: open files, and two variables.
+//! What QEMU inherits so that its memory can be tracked and its device state be taken: open files, and variables.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -87,11 +87,12 @@ pub(crate) fn prepare(
     };
     let id = memory.file.id();
     let mut told = format!("1 report={report} clock={clock} others={others} ram={}:{}", id.device, id.inode);
+    let mut offers = Vec::new();
     if KNOWN_QUEUES.contains(&(version.major, version.minor)) {
-        told.push_str(" queues=fast");
+        offers.push("queues=fast".to_owned());
     }
     if *accelerator == Accelerator::Kvm {
-        told.push_str(&format!(" board={}", keep(board::create(memory.file.bytes()).map_err(in_memory)?)));
+        offers.push(format!("board={}", keep(board::create(memory.file.bytes()).map_err(in_memory)?)));
     }
     // Where it can't be opened (no such device, not root), the library tries the system call, and reports.
     if let Ok(device) = OpenOptions::new().read(true).write(true).open(Path::new(UFFD_DEVICE)) {
@@ -101,6 +102,7 @@ pub(crate) fn prepare(
     let environment = vec![
         ("LD_PRELOAD", OsString::from(format!("/proc/self/fd/{library}"))),
         ("EVENKEEL_RAMTRACK", OsString::from(told)),
+        ("EVENKEEL_RAMTRACK_OFFERS", OsString::from(offers.join(" "))),
     ];
     Ok(Prepared { ram, environment })
 }

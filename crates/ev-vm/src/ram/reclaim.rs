@@ -1,6 +1,7 @@
 //! Whether Linux may unmap pages of a guest's memory by itself. The page table then forgets that the page was written.
 //!
-//! It does so to swap a page. DAMON does so also without swap (`Documentation/admin-guide/mm/damon/` in Linux).
+//! It does so to swap a page, to move it to slower memory, and to split a huge page that it can't move as a whole. DAMON does so also
+//! without swap (`Documentation/admin-guide/mm/damon/` in Linux).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,34 +11,46 @@ use std::time::{Duration, Instant};
 use super::faults::FaultCounter;
 use crate::control_group::may_be_swapped;
 
-/// To read DAMON's settings takes too long for each pause. It watches a page for longer than this before it acts.
-const DAMON_INTERVAL: Duration = Duration::from_secs(5);
+/// All but swap is looked at this often, because that takes too long for each pause.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// A host that unmaps no pages now.
 #[derive(Debug)]
-pub(super) struct Reclaim {
+pub(super) struct NoReclaim {
     /// No control group forbids it. The memory of a guest that was a standby is counted with this process.
     is_swappable: bool,
-    /// When DAMON was last found harmless.
-    looked_at: Mutex<Option<Instant>>,
+    splits: Option<u64>,
+    looked_at: Mutex<Instant>,
 }
 
-impl Reclaim {
-    pub(super) fn of_process(pid: u32) -> Self {
+impl NoReclaim {
+    /// `None`: Linux may unmap pages of this QEMU.
+    pub(super) fn of_process(pid: u32, faults: &FaultCounter) -> io::Result<Option<Self>> {
         let is_swappable = [pid, std::process::id()].into_iter().any(may_be_swapped);
-        Self { is_swappable, looked_at: Mutex::default() }
+        let reclaims = is_swappable && faults.may_swap()? || settings_unmap(Path::new("/sys"));
+        Ok((!reclaims).then(|| Self { is_swappable, splits: splits(), looked_at: Mutex::new(Instant::now()) }))
     }
 
-    /// Both can be switched on at any time.
-    pub(super) fn is_possible(&self, faults: &FaultCounter) -> io::Result<bool> {
+    /// Fails if that has changed, because a write may have been missed.
+    pub(super) fn check(&self, faults: &FaultCounter) -> io::Result<()> {
         let mut looked_at = self.looked_at.lock().unwrap_or_else(PoisonError::into_inner);
-        if looked_at.is_none_or(|at| at.elapsed() >= DAMON_INTERVAL) {
-            if damon_unmaps(Path::new("/sys")) {
-                return Ok(true);
-            }
-            *looked_at = Some(Instant::now());
+        let mut has_changed = self.is_swappable && faults.may_swap()?;
+        if looked_at.elapsed() >= LOOK_INTERVAL {
+            has_changed |= settings_unmap(Path::new("/sys")) || splits() != self.splits;
+            *looked_at = Instant::now();
         }
-        Ok(self.is_swappable && faults.may_swap()?)
+        if has_changed {
+            Err(io::Error::other("Linux has begun to swap, reclaim or split pages on this host"))
+        } else {
+            Ok(())
+        }
     }
+}
+
+/// How many huge pages Linux has split in order to move them.
+fn splits() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/vmstat").ok()?;
+    text.lines().find_map(|line| line.strip_prefix("thp_migration_split ")?.parse().ok())
 }
 
 fn says(folder: &Path, file: &str, word: &str) -> bool {
@@ -49,11 +62,13 @@ fn numbered(folder: PathBuf) -> impl Iterator<Item = PathBuf> {
     (0_u32..).map(move |number| folder.join(number.to_string())).take_while(|folder| folder.exists())
 }
 
-fn damon_unmaps(sys: &Path) -> bool {
+fn settings_unmap(sys: &Path) -> bool {
     let running = numbered(sys.join("kernel/mm/damon/admin/kdamonds")).filter(|thread| !says(thread, "state", "off"));
     let contexts = running.flat_map(|thread| numbered(thread.join("contexts")));
     let mut schemes = contexts.flat_map(|context| numbered(context.join("schemes")));
-    says(sys, "module/damon_reclaim/parameters/enabled", "Y") || schemes.any(|scheme| !is_harmless(&scheme))
+    says(sys, "kernel/mm/numa/demotion_enabled", "true")
+        || says(sys, "module/damon_reclaim/parameters/enabled", "Y")
+        || schemes.any(|scheme| !is_harmless(&scheme))
 }
 
 /// The first filter that matches a page decides. If none does, and the last one allows, the scheme leaves the page alone.
@@ -78,11 +93,12 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, format!("{word}\n")).unwrap();
         }
-        damon_unmaps(sys.path())
+        settings_unmap(sys.path())
     }
 
     #[test]
-    fn damon_counts_only_if_it_can_page_out_what_is_mapped() {
+    fn only_settings_count_that_can_unmap_a_page() {
+        assert!(unmaps(&[("kernel/mm/numa/demotion_enabled", "true")]));
         assert!(!unmaps(&[("module/damon_reclaim/parameters/enabled", "N")]));
         assert!(unmaps(&[("module/damon_reclaim/parameters/enabled", "Y")]));
         assert!(!unmaps(&[("THREAD/state", "on"), ("SCHEME/action", "stat")]));

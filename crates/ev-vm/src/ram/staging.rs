@@ -8,6 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::blocks::{GuestMemory, PageNumber, RamLayout};
+use super::headroom::Headroom;
 use super::sys::{Buffer, PAGE_BYTES, PageBytes};
 
 /// Each part keeps the memory of this many pages more than the last epochs have needed.
@@ -36,6 +37,7 @@ pub(crate) struct Part {
     kept: usize,
     /// The most places that the last epochs have used. Older epochs count less.
     needed: usize,
+    headroom: Headroom,
 }
 
 /// A copied page.
@@ -81,6 +83,7 @@ impl Staging {
                 zeroes: Vec::new(),
                 kept: 0,
                 needed: 0,
+                headroom: Headroom::default(),
             })
         };
         let parts = (0..threads.clamp(1, PARTS_MAX)).map(part).collect::<io::Result<_>>()?;
@@ -149,12 +152,18 @@ impl Staging {
 impl Part {
     /// Gives memory back if the last epochs have used less than half of it.
     fn give_back(&mut self) {
-        self.kept = self.kept.max(self.pages.len());
         self.needed = self.pages.len().max(self.needed * 3 / 4);
         if self.kept > 2 * self.needed + SPARE_PAGES {
             self.kept = self.needed.next_multiple_of(SPARE_PAGES);
             self.copies.release_from(self.kept);
         }
+    }
+
+    /// Counts the places that get their memory now.
+    fn grow(&mut self) -> io::Result<()> {
+        self.headroom.take(self.pages.len().saturating_sub(self.kept) * PAGE_BYTES)?;
+        self.kept = self.kept.max(self.pages.len());
+        Ok(())
     }
 
     fn word(&self, place: usize) -> Option<u32> {
@@ -204,6 +213,7 @@ impl Part {
         let mut from = from;
         while from < until {
             let (place, count) = self.room(from, until).ok_or(io::ErrorKind::InvalidInput)?;
+            self.grow()?;
             let room = self.copies.pages_mut(place, count).ok_or(io::ErrorKind::StorageFull)?;
             memory.read(from, room)?;
             for place in place..place + count {
@@ -242,9 +252,21 @@ mod tests {
     fn epoch(staging: &mut Staging, pages: u32) -> usize {
         let part = &mut staging.parts[0];
         let (place, count) = part.room(PageNumber(0), PageNumber(pages)).unwrap();
+        part.grow().unwrap();
         part.copies.pages_mut(place, count).unwrap().fill(1);
         staging.clear();
         (0..8_192).filter(|place| staging.parts[0].copies.page(*place).unwrap()[0] == 1).count()
+    }
+
+    #[test]
+    fn a_host_that_is_short_of_memory_refuses_only_an_epoch_that_needs_more() {
+        let layout = RamLayout { blocks: vec![BlockLayout { name: "ram".to_owned(), pages: 16_384 }] };
+        let mut staging = Staging::new(&layout, 1).unwrap();
+        epoch(&mut staging, 8_000);
+        staging.parts[0].headroom = Headroom::keeping(u64::MAX);
+        epoch(&mut staging, 8_000);
+        staging.parts[0].room(PageNumber(0), PageNumber(16_000)).unwrap();
+        assert!(staging.parts[0].grow().unwrap_err().to_string().contains("MiB of memory left"));
     }
 
     #[test]

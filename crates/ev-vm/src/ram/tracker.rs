@@ -22,6 +22,7 @@ use super::board::{Board, GROUP_PAGES};
 use super::faults::FaultCounter;
 use super::kvm_log::KvmLog;
 use super::page_tables::PageTables;
+use super::reclaim::NoReclaim;
 use super::staging::{Part, Staging};
 use super::sys::{Find, PAGE_BYTES_U64};
 
@@ -132,7 +133,8 @@ impl RamTracker {
         let faults = FaultCounter::of_process(pid).map_err(process)?;
         let (mut log, mut stripes) = (None, Vec::new());
         if let Some((file, view)) = memory.log().map_err(process)? {
-            let opened = KvmLog::new(Board::open(file, view.pages).map_err(process)?, view, pid);
+            let no_reclaim = NoReclaim::of_process(pid, &faults).map_err(process)?;
+            let opened = KvmLog::new(Board::open(file, view.pages).map_err(process)?, view, no_reclaim);
             opened.start(&tables, &faults).map_err(|source| TrackError::Log { source })?;
             stripes.extend(cut(&view).map(|group| Stripe::Logged(group.first)));
             log = Some(opened);
