@@ -6,15 +6,17 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
-use super::Output;
 use super::lab::{self, printed};
+use super::{Output, figures, print};
+use crate::needs::Need;
 use crate::steps::heading;
+use crate::{kvm, setup};
 
 /// Memory in GiB, MiB that were written once, pages written in each epoch.
 pub const CASES: [(&str, &str); 3] =
     [("pause_idle", "1/256/0"), ("pause_5000", "1/256/5000"), ("pause_20000", "1/256/20000")];
 /// The same dirty rate in memories of different sizes.
-const SIZES_GIB: [u32; 3] = [1, 2, 4];
+const SIZES_GIB: [u32; 5] = [1, 2, 4, 16, 64];
 const DIRTY_PAGES: u32 = 5_000;
 
 /// How much is measured.
@@ -51,26 +53,52 @@ pub fn run(extent: &Extent, output: Output) -> Result<()> {
         by_memory.push(json!({ "gib": gib, "median_ms": pause["median"] }));
     }
     measured.insert("pause_by_memory".to_owned(), Value::Array(by_memory));
-    heading(&format!("in a lab: work, latency, processors at rest, {} deaths", extent.kills));
-    let text = printed(lab::program("ev-checkpoints")?.arg(extent.kills.to_string()).args(extent.parts))?;
-    let in_lab: Map<String, Value> = serde_json::from_str(&text).context("reading what was measured in the lab")?;
-    measured.extend(in_lab);
-    match output {
-        Output::Json => println!("{}", Value::Object(measured)),
-        Output::Table => {
-            for (name, value) in &measured {
-                println!("{name:<28} {value}");
-            }
-        }
+    if !extent.sizes_gib.is_empty() {
+        measured.extend(by_disks(extent.checkpoints)?);
+        measured.extend(under_kvm()?);
     }
+    heading(&format!("in a lab: work, latency, processors at rest, {} deaths", extent.kills));
+    measured
+        .extend(figures(&printed(lab::program("ev-checkpoints")?.arg(extent.kills.to_string()).args(extent.parts))?)?);
+    print(&measured, output);
+    Ok(())
+}
+
+fn by_disks(checkpoints: u32) -> Result<Map<String, Value>> {
+    let median = |disks: u32| -> Result<f64> {
+        pause(&format!("1/256/{DIRTY_PAGES}/{disks}"), checkpoints)?["median"]
+            .as_f64()
+            .context("the pause has no median")
+    };
+    let (one, many) = (median(1)?, median(16)?);
+    let figures =
+        [("pause_1_disk_median_ms", one), ("pause_16_disks_median_ms", many), ("pause_16_disks_ratio", many / one)];
+    Ok(figures.into_iter().map(|(name, value)| (name.to_owned(), json!(value))).collect())
+}
+
+/// The pause at 1 and at 64 GiB. Its guest needs no more than a `/dev/kvm`, and times from an emulated machine would mean little.
+fn under_kvm() -> Result<Map<String, Value>> {
+    if let Some(why) = Need::KvmDevice.why_not() {
+        eprintln!("The pause at 64 GiB is not measured, because {why}");
+        return Ok(Map::from_iter([("pause_64_gib_ratio".to_owned(), Value::Null)]));
+    }
+    let mut command = kvm::with_open_device(&super::build().example("kvm")?);
+    figures(&printed(command.arg("pauses").env("EV_TEST_PROGRAMS", super::build().folder()))?)
+}
+
+/// Figures that an emulated machine does not distort.
+pub fn count_under_kvm(output: Output) -> Result<()> {
+    lab::build()?;
+    setup::install_missing(&["strace"])?;
+    let example = super::build().example("kvm")?;
+    print(&figures(&kvm::printed(&super::build().folder(), &example, &["counts"])?)?, output);
     Ok(())
 }
 
 /// Median and p99 of a case's pauses, in milliseconds.
 pub fn pause(case: &str, checkpoints: u32) -> Result<Value> {
-    let count = checkpoints.to_string();
-    let text =
-        printed(Command::new(super::build().folder().join("examples/pause")).args(["--checkpoints", &count, case]))?;
+    let (count, mut example) = (checkpoints.to_string(), Command::new(super::build().folder().join("examples/pause")));
+    let text = printed(example.args(["--checkpoints", &count, case]).env("EV_TEST_PROGRAMS", super::build().folder()))?;
     let line: Value = serde_json::from_str(text.trim()).context("reading what was measured of a pause")?;
     eprintln!("{line}");
     Ok(line["pause_ms"].clone())

@@ -15,7 +15,9 @@ pub fn build() -> Result<()> {
 
 /// Builds the product, and all programs that measure it.
 pub fn build_programs() -> Result<()> {
-    super::build().programs(&["ev-checkpoints", "ev-failover", "ev-lab", "ev-moves", "ev-watched"]).map(drop)
+    super::build()
+        .programs(&["ev-checkpoints", "ev-failover", "ev-guest-speed", "ev-lab", "ev-moves", "ev-watched"])
+        .map(drop)
 }
 
 /// A program of `tests/src/bin`, with deadlines that follow the speed of this machine.

@@ -6,6 +6,7 @@ mod console;
 mod delta_copy;
 mod export;
 mod failover;
+mod guest;
 mod lab;
 mod limit;
 mod mirror;
@@ -16,8 +17,9 @@ mod watched;
 
 use std::sync::OnceLock;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::{Subcommand, ValueEnum};
+use serde_json::{Map, Value};
 
 use crate::programs::Build;
 
@@ -48,6 +50,14 @@ pub enum Bench {
         /// Measure only what tells two versions apart, in a few minutes: pauses, a database's work, latency
         #[arg(long, conflicts_with = "kills")]
         quick: bool,
+        /// Count faults and calls under KVM instead. An emulated machine serves if this one's KVM can't boot Linux
+        #[arg(long, conflicts_with_all = ["kills", "quick"])]
+        kvm: bool,
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+    /// Disk, memory and network inside a guest at Level 2, beside the same guest on plain QEMU
+    Guest {
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
@@ -122,6 +132,19 @@ pub enum Output {
     Json,
 }
 
+/// Reads the JSON object in the last line that a measuring program has printed.
+fn figures(text: &str) -> Result<Map<String, Value>> {
+    let line = text.lines().rfind(|line| line.starts_with('{')).unwrap_or(text);
+    serde_json::from_str(line).context("reading what was measured")
+}
+
+fn print(figures: &Map<String, Value>, output: Output) {
+    match output {
+        Output::Json => println!("{}", Value::Object(figures.clone())),
+        Output::Table => figures.iter().for_each(|(name, value)| println!("{name:<40} {value}")),
+    }
+}
+
 /// The middle value, or the mean of both middle ones. The list must not be empty.
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
@@ -141,6 +164,8 @@ pub fn run(bench: &Bench, build: Build) -> Result<()> {
     match bench {
         Bench::Failover { runs, output } => failover::run(*runs, *output),
         Bench::Move { runs, output } => moves::run(*runs, *output),
+        Bench::Guest { output } => guest::run(*output),
+        Bench::Checkpoint { kvm: true, output, .. } => checkpoint::count_under_kvm(*output),
         Bench::Checkpoint { quick: true, output, .. } => checkpoint::run(&checkpoint::Extent::QUICK, *output),
         Bench::Checkpoint { kills, output, .. } => checkpoint::run(&checkpoint::Extent::full(*kills), *output),
         Bench::Mirror { output, peer, case, rounds, quick } => {

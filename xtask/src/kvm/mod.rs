@@ -8,7 +8,7 @@ mod machine;
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
@@ -166,4 +166,22 @@ pub fn demo(built: &Path, arguments: &[&str]) -> Result<()> {
     heading("running two hosts, a quorum server, a guest under KVM and a client while hosts die");
     ensure!(runner.run(&job, Stdio::inherit())?, "the demo failed: its logs are in {}", job.folder.display());
     Ok(())
+}
+
+/// Runs a program under KVM, and returns what it has printed. `built` is the folder with the product's programs.
+pub fn printed(built: &Path, program: &Path, arguments: &[&str]) -> Result<String> {
+    let runner = Runner::new(built)?;
+    let job = runner.job("bench", program, workspace(), arguments)?;
+    let path = job.folder.join("output.log");
+    heading("measuring under KVM");
+    ensure!(runner.run(&job, File::create(&path)?.into())?, "the measuring failed: see {}", path.display());
+    Ok(String::from_utf8_lossy(&fs::read(&path)?).into_owned())
+}
+
+/// A command for a program that gets a `/dev/kvm` of its own, which QEMU's user may open. This machine's stays as it is.
+pub fn with_open_device(program: &Path) -> Command {
+    let open = "mount -t tmpfs none /mnt; cp -a /dev/kvm /mnt/kvm; chmod 0666 /mnt/kvm; mount --bind /mnt/kvm /dev/kvm";
+    let mut command = Command::new("unshare");
+    command.args(["--mount", "sh", "-ec", &format!("{open}; exec \"$@\""), "sh"]).arg(program);
+    command
 }

@@ -1,8 +1,9 @@
 //! What Level 3 costs, and how long a host's death is seen: `cargo xtask bench checkpoint` runs it. One JSON object on standard output.
 //!
 //! One lab; each guest is measured without protection first, then at Level 3: one that does nothing (`idle`, and `deaths` of its
-//! hosts), and three that work (`work`).
+//! hosts), and three that work (`work`). Many guests share the hosts in `crowd`.
 
+mod crowd;
 mod deaths;
 mod idle;
 mod vm;
@@ -20,7 +21,7 @@ const SETTLING: Duration = Duration::from_secs(3);
 /// Of each guest.
 const MEMORY_MIB: u32 = 1024;
 
-/// `ev-checkpoints [KILLS [PART …]]`: parts are `cpu`, `dirty`, `pgbench` and `idle`; all of them if none is named.
+/// `ev-checkpoints [KILLS [PART …]]`: parts are `cpu`, `dirty`, `pgbench`, `idle` and `crowd`; all of them if none is named.
 fn main() {
     let kills: usize = std::env::args().nth(1).and_then(|text| text.parse().ok()).unwrap_or(20);
     let parts: Vec<String> = std::env::args().skip(2).collect();
@@ -30,6 +31,9 @@ fn main() {
     let mut measured = Map::new();
     for (name, figure) in work::figures(&lab, pool, wanted) {
         measured.insert(name.to_owned(), figure.into());
+    }
+    if wanted("crowd") {
+        measured.extend(crowd::figures(&lab, pool).into_iter().map(|(name, figure)| (name.to_owned(), figure.into())));
     }
     if wanted("idle") {
         measured.extend(idle::measure(&lab, pool, kills));

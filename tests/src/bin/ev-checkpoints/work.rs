@@ -9,7 +9,7 @@ use super::{MEASURED, MEMORY_MIB, SETTLING};
 
 /// How much both processors write and verify in turn: little enough for a processor's cache, and 400 MB/s of other pages.
 const PROCESSOR_BOUND: &str = "ev.memory=1";
-const DIRTYING: &str = "ev.memory=96";
+pub const DIRTYING: &str = "ev.memory=96";
 /// A guest boots on an emulated processor.
 const LIMIT: Duration = Duration::from_secs(300);
 /// pgbench: rows (in 100,000), and clients. With fewer branches than clients it would measure how long they wait for each other; with few

@@ -1,7 +1,10 @@
 //! Single programs of either host: QEMU, ev-am, evd.
 
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
 use ev_pace::deadline;
-use ev_tests::{System, TestLab};
+use ev_tests::{System, TestLab, eventually};
 
 use super::BLACKOUT_MAX;
 
@@ -75,4 +78,33 @@ fn killed_daemons_of_both_hosts_are_not_noticed() {
     let active = system.protected_anew("h1", &before).active_host();
     system.kill_active(&stream, &active);
     stream.stop();
+}
+
+#[test]
+fn a_write_that_no_checkpoint_finds_raises_an_alert_and_the_standby_gets_the_memory_again() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    let before = system.protected("h1");
+    let files = std::fs::read_dir(format!("/proc/{}/fd", lab.qemu_of("h1", system.vm))).expect("QEMU runs");
+    let is_memory = |file: &std::path::PathBuf| {
+        std::fs::read_link(file).is_ok_and(|name| name.as_os_str() == "/memfd:evenkeel-ram (deleted)")
+    };
+    let memory = files.flatten().map(|file| file.path()).find(is_memory).expect("the guest has a memory file");
+    // Into the copy of the VGA BIOS, which Linux does not use. A write to the file passes no page table.
+    std::fs::File::options()
+        .write(true)
+        .open(memory)
+        .and_then(|file| file.write_all_at(b"missed", 0xc_1000))
+        .expect("a write");
+    let alert = eventually("an alert", Duration::from_secs(180), || {
+        let alerts = system.pool.causes("h1");
+        alerts
+            .iter()
+            .find(|alert| alert.message.contains("no checkpoint had carried"))
+            .cloned()
+            .ok_or(format!("{alerts:?}"))
+    });
+    println!("{}", alert.message);
+    assert_eq!(system.protected_anew("h1", &before).active_host(), "h1");
+    system.unnoticed(stream, &["h1"]);
 }
