@@ -14,7 +14,8 @@ const PAGE_BYTES: usize = 4096;
 /// The standby applies a checkpoint in far less time.
 const LIMIT: Duration = Duration::from_secs(20);
 /// QEMU's memory files that are no memory of the guest.
-const OTHER_FILES: [&str; 4] = ["evenkeel-ram-report", "evenkeel-device-state", "evenkeel-clock", "displaysurface"];
+const OTHER_FILES: [&str; 5] =
+    ["evenkeel-ram-report", "evenkeel-dirty-log", "evenkeel-device-state", "evenkeel-clock", "displaysurface"];
 
 /// The memory of a guest that stays stopped at a checkpoint, and that of its standby. Each has its files by their names.
 #[derive(Debug)]

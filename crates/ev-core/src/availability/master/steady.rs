@@ -30,22 +30,30 @@ pub(super) const OWN_STALL: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Steadiness {
     heard: Instant,
-    steady_from: Instant,
+    /// Until then, the host or this one has only just started, and gaps say nothing about the links.
+    settled_from: Instant,
+    punctual_from: Instant,
 }
 
 impl Steadiness {
     pub(super) fn new(heard: Instant) -> Self {
-        Self { heard, steady_from: heard.after(AFTER_ABSENCE) }
+        Self { heard, settled_from: heard.after(AFTER_ABSENCE), punctual_from: heard }
     }
 
     /// On any path.
     pub(super) fn hear(&mut self, at: Instant) {
         let gap = at.since(self.heard);
-        if gap >= LATE {
-            let was_dead = gap >= Duration::from_millis(Settings::default().detection_ms);
-            self.steady_from = self.steady_from.max(at.after(if was_dead { AFTER_ABSENCE } else { AFTER_LATE }));
+        let was_dead = gap >= Duration::from_millis(Settings::default().detection_ms);
+        if was_dead || gap >= LATE && self.heard < self.settled_from {
+            self.settled_from = at.after(AFTER_ABSENCE);
+        } else if gap >= LATE {
+            self.punctual_from = at.after(AFTER_LATE);
         }
         self.heard = self.heard.max(at);
+    }
+
+    fn is_steady(&self) -> bool {
+        self.heard >= self.settled_from.max(self.punctual_from)
     }
 }
 
@@ -57,7 +65,7 @@ impl Master {
             state.settings.detection_ms <= usual.detection_ms && state.settings.heartbeat_ms <= usual.heartbeat_ms;
         let is_silent = |steadiness: &Steadiness| {
             let since = self.stalled_at.map_or(steadiness.heard, |at| at.max(steadiness.heard));
-            steadiness.heard >= steadiness.steady_from && now.since(since) >= QUICK_DETECTION
+            steadiness.is_steady() && now.since(since) >= QUICK_DETECTION
         };
         is_usual && host != self.me && self.steadiness.get(&host).is_some_and(is_silent)
     }

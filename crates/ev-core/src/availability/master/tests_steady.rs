@@ -47,6 +47,18 @@ fn a_late_heartbeat_ends_that_for_ten_minutes_and_a_death_for_seconds() {
     assert_eq!([after(3_000, 1_500), after(3_000, 2_500)], [400, 300]);
 }
 
+/// A daemon that has just started takes one heartbeat, and then none until the other host has repeated one of its own.
+#[test]
+fn a_gap_right_after_a_start_does_not_count() {
+    let mut bench = steady();
+    for gap_ms in [3_000, 200] {
+        gap(&mut bench, gap_ms);
+        assert_eq!(bench.pass(100), []);
+    }
+    assert_eq!(bench.pass(2_500), []);
+    assert_eq!(detection_ms(bench), 300);
+}
+
 #[test]
 fn a_daemon_that_ends_alone_causes_no_takeover_although_reports_are_rare() {
     let mut bench = steady();
