@@ -30,9 +30,12 @@ use crate::checkpoint::{QUEUE_MAX, all};
 use crate::links::Channel;
 
 /// How often the engine is told that time passed: while output waits, while a session is on, and otherwise.
-const TICK_WAITING: Duration = Duration::from_micros(250);
+const TICK_WAITING: Duration = Duration::from_millis(1);
 const TICK_ON: Duration = Duration::from_millis(25);
 const TICK_OFF: Duration = Duration::from_secs(1);
+/// A guest that has answered is likely to rest soon. So for this long, it is looked at more often.
+const SOON: Duration = Duration::from_millis(3);
+const TICK_SOON: Duration = Duration::from_micros(250);
 /// How often the standby is told the clock.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause after a session that ended, doubled each time up to the last; one that lasted for long counts as a success.
@@ -54,7 +57,8 @@ pub struct Driver {
     ship: mpsc::Sender<ShipNotice>,
     shipped: mpsc::Receiver<ShipNotice>,
     waits: Arc<Notify>,
-    output_waits: bool,
+    /// Since when output of the present epoch waits.
+    output_waits: Option<Instant>,
     /// Open while the standby can't have taken over.
     heard: Arc<Gate>,
     wish: Wish,
@@ -117,7 +121,7 @@ impl Driver {
             ship,
             shipped,
             waits,
-            output_waits: false,
+            output_waits: None,
             heard,
             wish: Wish::No("it is being prepared".to_owned()),
             is_moving: false,
@@ -160,7 +164,7 @@ impl Driver {
                 },
                 Some(notice) = self.shipped.recv() => self.on_ship(notice),
                 () = self.waits.notified() => {
-                    self.output_waits = true;
+                    self.output_waits.get_or_insert_with(Instant::now);
                     self.tell(Event::OutputWaits);
                 }
                 () = timer.sleep(tick) => {}
@@ -171,7 +175,13 @@ impl Driver {
 
     fn tick_time(&self) -> Duration {
         match self.engine.phase() {
-            Phase::Joining | Phase::Protected if self.output_waits => TICK_WAITING,
+            Phase::Joining | Phase::Protected if let Some(since) = self.output_waits => {
+                if since.elapsed() < SOON {
+                    TICK_SOON
+                } else {
+                    TICK_WAITING
+                }
+            }
             Phase::Filling | Phase::Joining | Phase::Protected | Phase::Parting => TICK_ON,
             Phase::Off if self.wish == Wish::Yes => TICK_ON,
             Phase::Off => TICK_OFF,
@@ -267,7 +277,7 @@ impl Driver {
                 // Otherwise it is dropped, and the AM holds the disks.
                 if matches!(self.engine.phase(), Phase::Joining | Phase::Protected) {
                     self.snapshots.want(order);
-                    self.output_waits = true;
+                    self.output_waits.get_or_insert_with(Instant::now);
                     self.tell(Event::OutputWaits);
                 }
             }
@@ -464,7 +474,7 @@ impl Driver {
         match action {
             Action::Begin { session } => self.begin(session),
             Action::Capture { epoch } => {
-                self.output_waits = false;
+                self.output_waits = None;
                 tracing::trace!(%epoch, "capture");
                 match &mut self.work {
                     Some(work) => work.pending = Some(Pending::Checkpoint(epoch)),

@@ -3,7 +3,7 @@
 //! A pause answers flushes early. The engine lets frames leave as soon as it knows that a pause is over, so it learns that only
 //! when those flushes are done. The checkpoint is sent meanwhile.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use ev_checkpoint::LaneMessage;
@@ -155,7 +155,7 @@ impl Driver {
         }
         if self.spec.hold.has_waited(self.engine.running()) {
             // It began to wait before the engine knew of this epoch.
-            self.output_waits = true;
+            self.output_waits.get_or_insert_with(Instant::now);
             self.tell(Event::OutputWaits);
         }
     }
