@@ -75,7 +75,7 @@ impl Nics {
     /// The guest is about to continue here.
     pub async fn connect_kept(&mut self, vm: &Vm) {
         for place in &mut self.places {
-            // The bridge may have been made anew since, without the TAP.
+            // The bridge may have been recreated since, without the TAP.
             if let Ok(connected) = &place.state
                 && let Err(error) = plug(&connected.tap, &place.config).await
             {

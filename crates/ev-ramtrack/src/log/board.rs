@@ -23,7 +23,7 @@ pub(super) const WORD_PAGES: usize = 64;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Map QEMU's view anew, which frees its page tables. What devices wrote is forgotten.
+    /// Map QEMU's view again, which frees its page tables. What devices wrote is forgotten.
     Renew,
     /// The same, and have KVM log from now on.
     Start,

@@ -207,7 +207,7 @@ impl GuestMemory {
         &self.addresses
     }
 
-    /// The board, opened anew, and QEMU's view of the main memory. `None`: KVM's log is not used.
+    /// The board, opened again, and QEMU's view of the main memory. `None`: KVM's log is not used.
     pub(crate) fn log(&self) -> io::Result<Option<(File, Addresses)>> {
         self.log.as_ref().map(|(board, view)| Ok((open(board)?, *view))).transpose()
     }
