@@ -334,7 +334,7 @@ impl RamTracker {
         }
     }
 
-    /// Calls `each` with the runs of written pages in a stripe, after the kernel has begun to note writes anew there.
+    /// Calls `each` with the runs of written pages in a stripe. The kernel already notes the next write to these pages.
     fn written(&self, stripe: Stripe, each: impl FnMut(PageNumber, u32)) -> Result<(), PassError> {
         let found = match stripe {
             Stripe::Scanned(part) if self.has_kvm => self.tables.runs_sparing_kvm(part, each),
