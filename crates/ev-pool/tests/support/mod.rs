@@ -33,14 +33,15 @@ pub fn detection() -> Duration {
 
 /// Pairs (asker, asked) whose messages are lost.
 pub type Cuts = Arc<Mutex<BTreeSet<(u64, u64)>>>;
+/// Members whose commands are held up on their way to the pool master.
+type Unheard = Arc<Mutex<BTreeSet<u64>>>;
 
 pub struct TestPool {
     pub id: PoolId,
     pub authority: PoolAuthority,
     pub members: BTreeMap<u64, TestMember>,
     pub cuts: Cuts,
-    /// The member whose commands never reach a pool master.
-    unheard: Option<u64>,
+    unheard: Unheard,
     /// The feature level of the programs that are started from now on.
     pub supports: FeatureLevel,
     pub times: RaftTimes,
@@ -58,15 +59,18 @@ pub struct TestMember {
 struct Lossy {
     node: PoolNode,
     cuts: Cuts,
-    unheard: Option<u64>,
+    unheard: Unheard,
 }
 
 impl PeerHandler for Lossy {
     fn call(&self, from: Peer, request: PeerRequest) -> BoxFuture<'_, PeerResponse> {
         Box::pin(async move {
             let me = self.node.me().member.0;
-            let is_unheard = self.unheard == Some(from.member.0) && matches!(request, PeerRequest::Command { .. });
-            if is_unheard || self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
+            let is_command = matches!(request, PeerRequest::Command { .. });
+            while is_command && self.unheard.lock().unwrap().contains(&from.member.0) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            if self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
                 std::future::pending::<()>().await;
             }
             let answer = self.node.answer(from, request).await;
@@ -92,8 +96,8 @@ impl TestPool {
         let id = PoolId(Uuid::new_v4());
         let authority = create_authority(id).unwrap();
         let (members, cuts, supports) = (BTreeMap::new(), Cuts::default(), FeatureLevel::SUPPORTED);
-        let times = RaftTimes::default();
-        Self { id, authority, members, cuts, unheard: None, supports, times, folder: TempDir::new().unwrap() }
+        let (times, unheard) = (RaftTimes::default(), Unheard::default());
+        Self { id, authority, members, cuts, unheard, supports, times, folder: TempDir::new().unwrap() }
     }
 
     /// One member that leads a pool whose state names it.
@@ -139,9 +143,13 @@ impl TestPool {
         Self { times, ..Self::new() }.with_members(roles).await
     }
 
-    /// The same, with a member that can't tell the pool its key.
+    /// The same, with a voter that can't tell the pool its key.
     pub async fn without_key_of(member: u64, roles: &[Role]) -> Self {
-        Self { unheard: Some(member), ..Self::new() }.with_members(roles).await
+        // Once the pool knows the keys of all hosts, a member without a key gets no vote. So the others wait until it has its vote.
+        let joining = (2..).take(roles.len() - 1).collect();
+        let pool = Self { unheard: Arc::new(Mutex::new(joining)), ..Self::new() }.with_members(roles).await;
+        pool.unheard.lock().unwrap().retain(|id| *id == member);
+        pool
     }
 
     async fn with_members(self, roles: &[Role]) -> Self {
@@ -224,7 +232,8 @@ impl TestPool {
         let (identity, times, supports) = (Arc::clone(&one.identity), self.times, self.supports);
         let config = PoolNodeConfig { dir, identity, times, supports, was_member };
         let node = PoolNode::start(config).await.unwrap();
-        let handler = Arc::new(Lossy { node: node.clone(), cuts: Arc::clone(&self.cuts), unheard: self.unheard });
+        let (cuts, unheard) = (Arc::clone(&self.cuts), Arc::clone(&self.unheard));
+        let handler = Arc::new(Lossy { node: node.clone(), cuts, unheard });
         let server = PeerServer::start(listener, one.identity.server_config(), handler).unwrap();
         one.running = Some((node, server));
     }
