@@ -100,6 +100,8 @@ fn start_plain(lab: &TestLab, ours: &VmView, arguments: &[String], folder: &std:
         "-accel",
         if is_kvm { "kvm" } else { "tcg,thread=single" },
     ]);
+    // The guest's first process needs a console.
+    qemu.args(["-serial", "null"]);
     qemu.args(["-cpu", &ours.cpu_model, "-smp", value("--vcpus"), "-m", value("--memory")]);
     qemu.args(["-kernel", value("--kernel"), "-initrd", value("--initrd")]);
     qemu.args(["-append", &value("--append").replace(TinyImage::ADDRESS, PLAIN_ADDRESS)]);
