@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 ///   return of a VM to a snapshot.
 /// - 9 (2026-12): processor models with a version and features, and their change, replicas that are kept until another
 ///   copy is proved, hosts that leave only when their VMs run elsewhere, a way out of a failed return to a snapshot,
-///   snapshots that are fetched again or taken without freezing, and proxies.
+///   snapshots that are fetched again or taken without freezing, proxies, and offloads of NICs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -126,6 +126,8 @@ impl FeatureLevel {
     pub const PROXIES: Self = Self(9);
     /// A snapshot can be taken without freezing the guest's file systems.
     pub const UNFROZEN_SNAPSHOTS: Self = Self(9);
+    /// Guests leave checksums and the cutting of TCP segments to the host.
+    pub const OFFLOADS: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(9);

@@ -133,6 +133,9 @@ pub struct Devices {
     /// The guest has a PCI bridge, behind which it gets devices while it runs.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_bridge: bool,
+    /// Its virtio NICs let the guest leave checksums and the cutting of TCP segments to the host.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_offloads: bool,
 }
 
 /// Processors and memory.
@@ -196,8 +199,10 @@ impl VmConfig {
     /// The feature level that a member needs to know all of it.
     #[must_use]
     pub fn needs(&self) -> FeatureLevel {
-        // An older program takes all of the model for a name.
-        if self.cpu_model.contains(',') {
+        if self.devices.has_offloads {
+            FeatureLevel::OFFLOADS
+        } else if self.cpu_model.contains(',') {
+            // An older program takes all of the model for a name.
             FeatureLevel::PROCESSOR_MODELS
         } else if self.all_disks().any(|(_, disk)| disk.begins_with_data) {
             FeatureLevel::IMPORTED_DISKS

@@ -247,7 +247,8 @@ impl PoolState {
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
         // Devices can be behind the bridge by now.
         let has_bridge = devices.has_bridge || vm.devices_of_next_start().has_bridge;
-        vm.next_devices = Some(Devices { has_bridge, ..devices });
+        let has_offloads = devices.has_offloads || vm.devices_of_next_start().has_offloads;
+        vm.next_devices = Some(Devices { has_bridge, has_offloads, ..devices });
         Ok(Outcome::Done)
     }
 

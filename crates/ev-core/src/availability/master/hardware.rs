@@ -1,4 +1,4 @@
-//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge at their next start.
+//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge and offloads at their next start.
 
 use super::Master;
 use crate::features::FeatureLevel;
@@ -7,17 +7,19 @@ use crate::pool::{Command, HardwareChange, PoolState};
 
 impl Master {
     pub(super) fn settle_hardware(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
-        if state.features_at(unix_ms) < FeatureLevel::HOT_PLUG {
-            return;
-        }
+        let features = state.features_at(unix_ms);
         for vm in state.vms.values().filter(|vm| vm.reverting.is_none()) {
-            let change = |change| Command::VmHardware { id: vm.id, change };
-            // At Level 3 both hosts must give the guest the same devices, and an AM that is older than its host's daemon knows no bridge.
-            let knows_bridges = |host: &HostId| {
-                self.last_report(vm.id, *host).is_some_and(|(_, report)| report.features >= FeatureLevel::HOT_PLUG)
-            };
-            if !vm.devices_of_next_start().has_bridge && vm.hosts.iter().all(knows_bridges) {
-                out.push(change(HardwareChange::AddBridge));
+            let next = vm.devices_of_next_start();
+            for (has_it, level, change) in [
+                (next.has_bridge, FeatureLevel::HOT_PLUG, HardwareChange::AddBridge),
+                (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
+            ] {
+                // At Level 3 both hosts must give the guest the same devices, and an AM can be older than its host's daemon.
+                let knows_it =
+                    |host: &HostId| self.last_report(vm.id, *host).is_some_and(|(_, report)| report.features >= level);
+                if !has_it && features >= level && vm.hosts.iter().all(knows_it) {
+                    out.push(Command::VmHardware { id: vm.id, change });
+                }
             }
         }
     }
@@ -28,7 +30,7 @@ mod tests {
     use super::super::tests::{at, report};
     use super::*;
     use crate::ids::DiskId;
-    use crate::pool::fixtures::{H1, H2, disk_id, protected, upgraded, vm_id};
+    use crate::pool::fixtures::{H1, H2, at_level_8, disk_id, protected, upgraded, vm_id};
     use crate::report::{AmReport, GuestState};
     use crate::vm::Device;
 
@@ -76,6 +78,23 @@ mod tests {
         state.start(1, H1, true);
         assert!(state.vm(1).config.devices.has_bridge);
         assert_eq!(asked(&new, 1_000, &state), []);
+    }
+
+    #[test]
+    fn an_older_vm_gets_offloads_at_its_next_start() {
+        let mut state = at_level_8(protected());
+        change(&mut state, HardwareChange::AddBridge);
+        let new = master(&state, FeatureLevel::OFFLOADS);
+        assert_eq!(asked(&new, 1_000, &state), [], "an older member would not know it");
+        state = upgraded(state);
+        assert_eq!(asked(&master(&state, FeatureLevel(8)), 1_000, &state), [], "nor would an older AM");
+        assert_eq!(asked(&new, 1_000, &state), [HardwareChange::AddOffloads]);
+        change(&mut state, HardwareChange::AddOffloads);
+        assert_eq!(asked(&new, 1_000, &state), []);
+        assert!(!state.vm(1).config.devices.has_offloads);
+        state.start(1, H1, true);
+        let devices = &state.vm(1).config.devices;
+        assert!(devices.has_offloads && devices.has_bridge);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::vm::{
 
 fn drivers() -> Devices {
     let driver_cd = LibraryFile { name: "drivers".to_owned(), blake3: "ab".repeat(32), size_bytes: 2048 };
-    Devices { nic_model: NicModel::Intel, driver_cd: Some(driver_cd), has_bridge: false }
+    Devices { nic_model: NicModel::Intel, driver_cd: Some(driver_cd), ..Devices::default() }
 }
 
 fn change(devices: Devices) -> Command {

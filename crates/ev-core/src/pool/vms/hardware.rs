@@ -82,11 +82,19 @@ pub enum HardwareChange {
     },
     /// Gives the VM a PCI bridge at its next start.
     AddBridge,
+    /// Gives the VM's NICs offloads at its next start.
+    AddOffloads,
 }
 
 impl HardwareChange {
     pub(in crate::pool) fn needs(&self) -> FeatureLevel {
-        if matches!(self, Self::CpuModel { .. }) { FeatureLevel::PROCESSOR_MODELS } else { FeatureLevel::HOT_PLUG }
+        if matches!(self, Self::CpuModel { .. }) {
+            FeatureLevel::PROCESSOR_MODELS
+        } else if *self == Self::AddOffloads {
+            FeatureLevel::OFFLOADS
+        } else {
+            FeatureLevel::HOT_PLUG
+        }
     }
 }
 
@@ -171,6 +179,10 @@ impl PoolState {
             HardwareChange::StartOrder { start_order } => self.vm_mut(id)?.config.start_order = start_order,
             HardwareChange::CpuModel { model } => set_cpu_model(self.vm_mut(id)?, model),
             HardwareChange::AddBridge => ensure_bridge(self.vm_mut(id)?),
+            HardwareChange::AddOffloads => {
+                let vm = self.vm_mut(id)?;
+                vm.next_devices = Some(Devices { has_offloads: true, ..vm.devices_of_next_start().clone() });
+            }
         }
         Ok(Outcome::Done)
     }
@@ -268,7 +280,8 @@ impl PoolState {
             | HardwareChange::AddNic { .. }
             | HardwareChange::Plugged { .. }
             | HardwareChange::PurgeDisk { .. }
-            | HardwareChange::AddBridge => None,
+            | HardwareChange::AddBridge
+            | HardwareChange::AddOffloads => None,
         }
     }
 }

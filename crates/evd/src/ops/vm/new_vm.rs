@@ -91,6 +91,7 @@ pub async fn config(
             },
             driver_cd: request.driver_cd.as_ref().map(|cd| library_file(member, cd)).transpose()?,
             has_bridge: state.features_at(unix_ms_now()) >= FeatureLevel::HOT_PLUG,
+            has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
         },
         agent_port: false,
     })
