@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use ev_types::ids::MacAddress;
 
+use crate::frame::Frame;
 use crate::gate::FrameGate;
 use crate::tap::Tap;
 
@@ -42,7 +43,7 @@ pub async fn announce(tap: &Tap, mac: MacAddress, addresses: &[IpAddr], gate: &d
             if !gate.is_open() {
                 return Ok(());
             }
-            match tap.write(frame) {
+            match tap.write(Frame::complete(frame)) {
                 // The queue is full. The next round sends the same frame again.
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 other => other?,

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use ev_engines::checkpoint::Epoch;
 
+use crate::frame::Frame;
 use crate::gate::FrameGate;
 use delay::Delays;
 use last::Last;
@@ -277,7 +278,7 @@ impl OutputHold {
     }
 
     /// Notes that a frame of this turn waits for its epoch. Calls the callback if the frame is the first one.
-    pub(crate) fn note_waits(&self, turn: Turn, frame: &[u8]) {
+    pub(crate) fn note_waits(&self, turn: Turn, frame: Frame<'_>) {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).note(turn, frame);
         if self.told.fetch_max(turn.0, Ordering::SeqCst) < turn.0
             && let Some(callback) = self.on_waiting.get()

@@ -3,12 +3,16 @@
 //! This file is allowed to have unsafe code, because no library has the ioctl that creates a TAP device.
 
 use std::fs::OpenOptions;
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 
+use crate::frame::Frame;
 use crate::name::is_name;
+
+/// What an ioctl sets or reads of an interface.
+pub(crate) type Value = libc::__c_anonymous_ifr_ifru;
 
 /// Why a TAP device could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -39,15 +43,7 @@ impl Tap {
     /// # Errors
     /// This process is not root, the kernel has no `tun` module, or the name is in use.
     pub fn create(name: &str) -> Result<Self, TapError> {
-        if !is_name(name) {
-            return Err(TapError::BadName { name: name.to_owned() });
-        }
-        let flags = libc::O_NONBLOCK | libc::O_CLOEXEC;
-        let tun = OpenOptions::new().read(true).write(true).custom_flags(flags).open("/dev/net/tun");
-        let fd = OwnedFd::from(tun.map_err(TapError::NoTun)?);
-        // From now on, each read or write carries one frame, without a header.
-        make_tap(&fd, name).map_err(|source| TapError::Create { name: name.to_owned(), source })?;
-        Ok(Self { name: name.to_owned(), fd: Arc::new(fd) })
+        Ok(Self { name: name.to_owned(), fd: Arc::new(open_tap(name)?) })
     }
 
     /// The name of the device.
@@ -64,26 +60,48 @@ impl Tap {
     ///
     /// # Errors
     /// The device is down, or its queue is full.
-    pub(crate) fn write(&self, frame: &[u8]) -> io::Result<()> {
-        rustix::io::write(self.fd(), frame)?;
+    pub(crate) fn write(&self, frame: Frame<'_>) -> io::Result<()> {
+        rustix::io::writev(self.fd(), &[IoSlice::new(frame.offload), IoSlice::new(frame.bytes)])?;
         Ok(())
+    }
+
+    /// Whether the frames that are read from now on may be long TCP segments, or lack their checksums.
+    pub(crate) fn set_offloads(&self, are_on: bool) -> io::Result<()> {
+        let all = libc::TUN_F_CSUM | libc::TUN_F_TSO4 | libc::TUN_F_TSO6 | libc::TUN_F_TSO_ECN;
+        let offloads = libc::c_ulong::from(if are_on { all } else { 0 });
+        // SAFETY: the argument of TUNSETOFFLOAD is a number.
+        let result = unsafe { libc::ioctl(self.fd.as_raw_fd(), libc::TUNSETOFFLOAD, offloads) };
+        if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
     }
 }
 
-fn make_tap(fd: &OwnedFd, name: &str) -> io::Result<()> {
-    let flags = libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_TUN_EXCL;
+/// Creates a device in this thread's network namespace. Each read or write carries one packed [`Frame`].
+pub(crate) fn open_tap(name: &str) -> Result<OwnedFd, TapError> {
+    if !is_name(name) {
+        return Err(TapError::BadName { name: name.to_owned() });
+    }
+    let open_flags = libc::O_NONBLOCK | libc::O_CLOEXEC;
+    let tun = OpenOptions::new().read(true).write(true).custom_flags(open_flags).open("/dev/net/tun");
+    let fd = OwnedFd::from(tun.map_err(TapError::NoTun)?);
+    let mut request = request(name, flags(libc::IFF_TAP | libc::IFF_NO_PI | libc::IFF_TUN_EXCL | libc::IFF_VNET_HDR));
+    // SAFETY: TUNSETIFF reads an `ifreq` from the pointer, and writes the name back into it. `request` is an `ifreq`
+    // that is valid during the call, and `fd` is open.
+    if unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETIFF, &raw mut request) } < 0 {
+        return Err(TapError::Create { name: name.to_owned(), source: io::Error::last_os_error() });
+    }
+    Ok(fd)
+}
+
+/// The field has 16 bits.
+pub(crate) fn flags(flags: libc::c_int) -> Value {
+    let [low, high, ..] = flags.to_le_bytes();
+    Value { ifru_flags: libc::c_short::from_le_bytes([low, high]) }
+}
+
+pub(crate) fn request(name: &str, value: Value) -> libc::ifreq {
     let mut ifr_name = [0; libc::IFNAMSIZ];
     for (to, from) in ifr_name.iter_mut().zip(name.bytes()) {
         *to = libc::c_char::from_ne_bytes([from]);
     }
-    let low = flags.to_ne_bytes();
-    let ifru_flags = if cfg!(target_endian = "little") { [low[0], low[1]] } else { [low[2], low[3]] };
-    let request = libc::ifreq {
-        ifr_name,
-        ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_flags: libc::c_short::from_ne_bytes(ifru_flags) },
-    };
-    // SAFETY: TUNSETIFF reads an `ifreq` from the pointer, and writes the name back into it. `request` is an `ifreq`
-    // that is valid during the call, and `fd` is open.
-    let result = unsafe { libc::ioctl(fd.as_raw_fd(), libc::TUNSETIFF, &request) };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    libc::ifreq { ifr_name, ifr_ifru: value }
 }

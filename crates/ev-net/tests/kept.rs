@@ -36,6 +36,10 @@ async fn arrive(place: &Place, frames: &[Vec<u8>]) {
     }
 }
 
+fn packed(frame: Vec<u8>) -> Box<[u8]> {
+    [vec![0; ev_net::OFFLOAD_BYTES], frame].concat().into()
+}
+
 #[test]
 fn a_guest_that_continues_gets_what_came_after_its_checkpoint_once_its_answers_can_leave() {
     in_namespace(|| async {
@@ -56,7 +60,7 @@ fn a_guest_that_continues_gets_what_came_after_its_checkpoint_once_its_answers_c
         pump.connect();
         let mut qemu = accept(&listener).await;
         send(&mut qemu, &frame(GUEST, 3, 60)).await;
-        let last_frames = [frame(GUEST, 1, 60), frame(PEER, 9, 60), frame(GUEST, 2, 60)].map(Into::into).into();
+        let last_frames = [frame(GUEST, 1, 60), frame(PEER, 9, 60), frame(GUEST, 2, 60)].map(packed).into();
         pump.deliver(Continued { since, last_frames });
         arrive(&place, &[to(GUEST, 800)]).await;
         place.gate.store(true, Ordering::SeqCst);
@@ -78,7 +82,7 @@ fn without_a_lease_no_frame_is_sent_again() {
         let _listener = UnixListener::bind(&place.socket).unwrap();
         let pump = NicPump::start_keeping(place.spec()).unwrap();
         pump.connect();
-        pump.deliver(Continued { since: Instant::now(), last_frames: vec![frame(GUEST, 1, 60).into()] });
+        pump.deliver(Continued { since: Instant::now(), last_frames: vec![packed(frame(GUEST, 1, 60))] });
         until("the pump to give up", || pump.counters().dropped_gate_closed == 1).await;
         assert_eq!(pump.counters().sent_frames, 0);
     });

@@ -4,6 +4,7 @@ mod hold;
 mod hold_race;
 mod kept;
 mod links;
+mod offloads;
 mod ping;
 mod ports;
 mod pump;

@@ -16,6 +16,7 @@ pub(crate) mod devices;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -78,6 +79,8 @@ pub(crate) struct OpenFiles {
     pub ram: Option<i32>,
     /// Whether QEMU is to share its other RAM blocks: `None`, it can't.
     pub other_blocks: Option<OtherBlocks>,
+    /// Numbers of the descriptors of TAP devices, by the places of their NICs. Other NICs have a stream socket.
+    pub taps: BTreeMap<usize, i32>,
 }
 
 /// UEFI's two flash devices.
@@ -143,7 +146,7 @@ pub(crate) fn command_line(
         devices::add_disk(&mut arguments, spec, disk);
     }
     for nic in &spec.nics {
-        devices::add_nic(&mut arguments, spec, *nic);
+        devices::add_nic(&mut arguments, spec, *nic, files.taps.get(&nic.place).copied());
     }
     if spec.agent_port {
         devices::add_agent_port(&mut arguments);

@@ -9,6 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use ev_net::PrivateNetwork;
 use ev_types::vm::{Device, Vm};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -52,7 +53,7 @@ impl Pluggable {
     /// QEMU's name for the device, as [`Guest::devices`] returns it. `spec` describes the guest.
     #[must_use]
     pub fn name(&self, spec: &GuestSpec) -> String {
-        Orders::new(spec, self).id()
+        Orders::new(spec, self, None).id()
     }
 }
 
@@ -65,6 +66,9 @@ pub enum PlugError {
     /// The guest uses it, or does not support this.
     #[error("the guest did not release it within {} s: end its use in the guest (unmount it), then try again", RELEASE_TIME_MAX.as_secs())]
     Kept,
+    /// The host's end of a NIC could not be made.
+    #[error("could not create its TAP device: {0}")]
+    Tap(std::io::Error),
 }
 
 /// What QEMU is told about a device.
@@ -72,21 +76,25 @@ struct Orders {
     parts: Parts,
     add: &'static str,
     remove: (&'static str, Value),
+    /// The TAP device that QEMU must get first: its name, and where to create it.
+    tap: Option<(String, PrivateNetwork)>,
 }
 
 impl Orders {
-    fn new(spec: &GuestSpec, device: &Pluggable) -> Self {
+    fn new(spec: &GuestSpec, device: &Pluggable, network: Option<PrivateNetwork>) -> Self {
         match device {
             Pluggable::Disk(disk) => {
                 let mut parts = devices::disk(spec, disk);
                 // QEMU does nothing else while it waits for the server, and the guest's disks would wait, too.
                 parts.behind["open-timeout"] = json!(0);
                 let remove = ("blockdev-del", json!({"node-name": disk_node(disk.place)}));
-                Self { parts, add: "blockdev-add", remove }
+                Self { parts, add: "blockdev-add", remove, tap: None }
             }
             Pluggable::Nic(nic) => {
                 let remove = ("netdev_del", json!({"id": nic_name(nic.place)}));
-                Self { parts: devices::nic(spec, *nic), add: "netdev_add", remove }
+                let tap = network.map(|network| (nic_name(nic.place), network));
+                let parts = devices::nic(spec, *nic, tap.as_ref().map(|(name, _)| name.as_str()));
+                Self { parts, add: "netdev_add", remove, tap }
             }
         }
     }
@@ -142,26 +150,30 @@ impl Guest {
     /// QEMU refuses: the guest has no bridge, or the disk's server does not answer. The guest has no part of the device
     /// then. If QEMU itself does not answer in time, the guest can still get the device later.
     pub async fn plug(&self, spec: &GuestSpec, device: &Pluggable) -> Result<(), PlugError> {
-        let orders = Orders::new(spec, device);
+        let orders = Orders::new(spec, device, PrivateNetwork::of_process(self.pid()));
         let deadline = Instant::now() + PLUG_TIME_MAX;
         loop {
             match self.try_to_plug(&orders).await {
-                Err(error) if is_unanswered(&error) && Instant::now() < deadline => {
+                Err(PlugError::Qmp(error)) if is_unanswered(&error) && Instant::now() < deadline => {
                     tracing::debug!(%error, "QEMU may have added the device: looking again");
                 }
-                outcome => return outcome.map_err(PlugError::from),
+                outcome => return outcome,
             }
             sleep(LOOK_INTERVAL).await;
         }
     }
 
-    async fn try_to_plug(&self, orders: &Orders) -> Result<(), QmpError> {
+    async fn try_to_plug(&self, orders: &Orders) -> Result<(), PlugError> {
         if self.devices().await?.contains(&orders.id()) {
             return Ok(());
         }
         let qmp = self.qmp().await?;
         // An attempt that was interrupted may have left it.
         remove_behind(&qmp, &orders.remove).await?;
+        if let Some((name, network)) = &orders.tap {
+            remove_behind(&qmp, &("closefd", json!({ "fdname": name }))).await?;
+            qmp.give(name, network.add_tap(name).map_err(PlugError::Tap)?).await?;
+        }
         qmp.execute(orders.add, orders.parts.behind.clone()).await?;
         let added = qmp.execute("device_add", orders.parts.device.clone()).await;
         // After any other error, QEMU may still add the device, so the backend must stay. A NIC without its backend has
@@ -169,7 +181,7 @@ impl Guest {
         if matches!(added, Err(QmpError::Refused { .. })) {
             remove_behind(&qmp, &orders.remove).await?;
         }
-        added.map(drop)
+        Ok(added.map(drop)?)
     }
 
     /// Asks the guest to release a device, and waits until it has.
@@ -177,7 +189,7 @@ impl Guest {
     /// # Errors
     /// The guest keeps the device, or QEMU refuses.
     pub async fn unplug(&self, spec: &GuestSpec, device: &Pluggable) -> Result<(), PlugError> {
-        let orders = Orders::new(spec, device);
+        let orders = Orders::new(spec, device, None);
         let deadline = Instant::now() + RELEASE_TIME_MAX;
         let mut is_asked = false;
         while Instant::now() < deadline {

@@ -103,6 +103,7 @@ pub(crate) fn launch(
     let directory = prepare_folder(spec, &user)?;
     let mut inherited = Vec::new();
     let mut files = open_files(spec, &user, &mut inherited)?;
+    files.taps = crate::offloads::prepare(spec, &mut inherited);
     let mut environment = qemu.environment();
     if let (Memory::Tracked(memory), StartState::Never) = (&spec.memory, spec.start) {
         let file = memory.file.duplicate().map_err(file_error("could not open", Path::new("(memory file)")))?;

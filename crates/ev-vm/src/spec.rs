@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use ev_types::ids::MacAddress;
-use ev_types::vm::{Boot, Bus, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, NicConfig, NicModel, Vm};
+use ev_types::vm::{Boot, Bus, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, Level, NicConfig, NicModel, Vm};
 use uuid::Uuid;
 
 use crate::ram::TrackedMemory;
@@ -252,10 +252,14 @@ pub struct GuestSpec {
     pub nics: Vec<NicSource>,
     /// What kind of NICs.
     pub nic_model: NicModel,
+    /// Whether virtio NICs have offloads, where the host allows that.
+    pub has_offloads: bool,
     /// The CD-ROM image in a second drive, from which it never boots.
     pub driver_cd: Option<PathBuf>,
     /// Whether a guest agent finds a port.
     pub agent_port: bool,
+    /// Whether it is at Level 3 from its start. Short pauses then count more than the speed of its disks.
+    pub is_paused_often: bool,
     /// Whether it runs at once.
     pub start: StartState,
     /// Its files.
@@ -298,8 +302,10 @@ impl GuestSpec {
             disks: disks.map(|disk| DiskSource::of(disk, &paths)).collect(),
             nics: nics.map(NicSource::from).collect(),
             nic_model: config.devices.nic_model,
+            has_offloads: config.devices.has_offloads,
             driver_cd: config.devices.driver_cd.as_ref().map(|cd| paths.library(&cd.blake3)),
             agent_port: config.agent_port,
+            is_paused_often: vm.level == Level::System,
             start: StartState::Running,
             user,
             control_group: None,

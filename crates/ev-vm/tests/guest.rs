@@ -513,6 +513,27 @@ async fn a_running_guest_gets_a_disk_and_a_nic_and_can_not_lose_those_on_its_roo
 }
 
 #[tokio::test]
+async fn nics_with_offloads_offer_them_and_are_reached_also_if_they_were_added_later() {
+    for qemu in qemus() {
+        let folders = Folders::new();
+        let _disk = DiskServer::start(&folders.boot_disk(), &folders.paths.nbd(0)).await;
+        let newest = if qemu.probe().await.unwrap().version.major >= 10 { "pc-q35-10.0" } else { MACHINE };
+        let spec = GuestSpec { has_offloads: true, ..folders.spec(newest) };
+        let (guest, _serial) = heard(&qemu, spec.clone(), "READY\n").await;
+        assert!(ev_vm::connect_to_nic(&folders.paths.nic(1)).is_err());
+        guest.plug(&spec, &Pluggable::Nic(nic(1, Bus::Bridge))).await.unwrap();
+        for place in 0..2 {
+            assert!(matches!(ev_vm::connect_to_nic(&folders.paths.nic(place)), Ok(ev_net::QemuEnd::Packets(_))));
+            let path = serde_json::json!({"path": format!("/machine/peripheral/virtio-nic-{place}/virtio-backend")});
+            let status = guest.qmp().await.unwrap().execute("x-query-virtio-status", path).await.unwrap();
+            let offered = status["host-features"].to_string();
+            assert!(offered.contains("HOST_TSO4") && offered.contains("GUEST_CSUM"), "{offered}");
+            assert!(!offered.contains("UFO") && !offered.contains("USO"), "{offered}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn what_keeps_qemu_from_starting_is_told() {
     let qemu = qemus().remove(0);
     let folders = Folders::new();

@@ -192,7 +192,7 @@ async fn connect(
     let pump = start(NicPumpSpec {
         name: ev_vm::args::nic_name(config.place),
         socket: socket.to_owned(),
-        connect: ev_vm::connect_to_qemu,
+        connect: ev_vm::connect_to_nic,
         tap: tap.clone(),
         mac: config.mac,
         gate: Arc::clone(&ways_out.gate),

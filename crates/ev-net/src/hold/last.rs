@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use super::Turn;
+use crate::frame::Frame;
 
 /// Enough for a short answer to each of a hundred clients. Of a long one, the last frames make TCP ask for the others.
 const BYTES_MAX: usize = 16 << 10;
@@ -27,20 +28,23 @@ pub(crate) fn is_tcp(frame: &[u8]) -> bool {
 }
 
 impl Last {
-    pub(super) fn note(&mut self, turn: Turn, frame: &[u8]) {
-        if !is_tcp(frame) || frame.len() > BYTES_MAX {
+    pub(super) fn note(&mut self, turn: Turn, frame: Frame<'_>) {
+        if !is_tcp(frame.bytes) {
             return;
         }
-        self.bytes += frame.len();
-        self.frames.push_back((turn, frame.into()));
+        let packed = frame.pack();
+        self.bytes += packed.len();
+        self.frames.push_back((turn, packed));
+        // With offloads, the newest frame alone can be longer.
         while self.bytes > BYTES_MAX
+            && self.frames.len() > 1
             && let Some((_, oldest)) = self.frames.pop_front()
         {
             self.bytes -= oldest.len();
         }
     }
 
-    /// Removes and returns those of this turn and earlier ones.
+    /// Removes those of this turn and earlier ones, and returns them packed.
     pub(super) fn take_through(&mut self, last: Turn) -> Vec<Box<[u8]>> {
         let (taken, later): (VecDeque<_>, _) = self.frames.drain(..).partition(|(turn, _)| *turn <= last);
         self.frames = later;
@@ -66,16 +70,20 @@ mod tests {
         let others =
             [frame(&[8, 0], 9, 17, 6), frame(&[0x86, 0xdd], 6, 17, 6), frame(&[8, 6], 9, 6, 6), [6; 13].into()];
         let mut last = Last::default();
-        last.note(Turn(2), &frame(&[8, 0], 9, 6, 9));
-        tcp.iter().chain(&others).for_each(|frame| last.note(Turn(1), frame));
-        assert_eq!(last.take_through(Turn(1)), tcp);
-        assert_eq!(last.take_through(Turn(2)), [frame(&[8, 0], 9, 6, 9)]);
+        let later = Frame { offload: &[1; 10], bytes: &frame(&[8, 0], 9, 6, 9) };
+        last.note(Turn(2), later);
+        tcp.iter().chain(&others).for_each(|frame| last.note(Turn(1), Frame::complete(frame)));
+        assert_eq!(last.take_through(Turn(1)), tcp.map(|frame| Frame::complete(&frame).pack()));
+        assert_eq!(last.take_through(Turn(2)), [later.pack()]);
     }
 
     #[test]
     fn of_many_frames_the_newest_stay() {
         let mut last = Last::default();
-        (0..100).for_each(|mark| last.note(Turn(1), &frame(&[8, 0], 9, 6, mark)));
-        assert!(last.take_through(Turn(1)).iter().map(|frame| frame[0]).eq(84..100));
+        (0..100).for_each(|mark| last.note(Turn(1), Frame::complete(&frame(&[8, 0], 9, 6, mark))));
+        assert!(last.take_through(Turn(1)).iter().map(|frame| Frame::unpack(frame).bytes[0]).eq(84..100));
+        let long = frame(&[8, 0], 9, 6, 1).repeat(60);
+        (0..2).for_each(|_| last.note(Turn(2), Frame::complete(&long)));
+        assert!(last.take_through(Turn(2)) == [Frame::complete(&long).pack()]);
     }
 }

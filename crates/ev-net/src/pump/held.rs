@@ -3,21 +3,26 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use crate::frame::{FRAME_BYTES_MAX, Frame, OFFLOAD_BYTES};
 use crate::hold::Turn;
 
-use super::stream::FRAME_BYTES_MAX;
-
 /// Most memory for the waiting frames of one NIC. If there is no room for more frames, the pump stops reading from
-/// QEMU. The frames then wait in QEMU's socket and in the guest's own queue, and none is lost.
+/// QEMU. The frames then wait in the socket.
 pub const HELD_BYTES_MAX: usize = 16 << 20;
 /// Memory that a waiting frame needs in addition to its own bytes (approximate).
-const FRAME_COST_BYTES: usize = 64;
+const FRAME_COST_BYTES: usize = 54 + OFFLOAD_BYTES;
 
 pub(super) struct HeldFrame {
     pub turn: Turn,
     /// The time when the frame was read from QEMU.
     pub since: Instant,
-    pub bytes: Box<[u8]>,
+    pub packed: Box<[u8]>,
+}
+
+impl HeldFrame {
+    pub(super) fn frame(&self) -> Frame<'_> {
+        Frame::unpack(&self.packed)
+    }
 }
 
 #[derive(Default)]
@@ -26,8 +31,8 @@ pub(super) struct HeldFrames {
     cost_bytes: usize,
 }
 
-fn cost(frame: &HeldFrame) -> usize {
-    frame.bytes.len() + FRAME_COST_BYTES
+fn cost(held: &HeldFrame) -> usize {
+    held.frame().bytes.len() + FRAME_COST_BYTES
 }
 
 impl HeldFrames {

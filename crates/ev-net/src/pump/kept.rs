@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::frame::Frame;
 use crate::hold::is_tcp;
 
 /// The pump can read a frame this much later than the old host has got it. Only TCP is sure to ignore a second copy.
@@ -25,7 +26,7 @@ pub(super) const GATE_TIME_MAX: Duration = Duration::from_secs(1);
 pub struct Continued {
     /// When the checkpoint was complete. The guest may have got earlier frames already.
     pub since: Instant,
-    /// Frames of the guest that may not have left the old host.
+    /// Frames of the guest that may not have left the old host, from [`crate::OutputHold::take_last_frames`].
     pub last_frames: Vec<Box<[u8]>>,
 }
 
@@ -53,12 +54,14 @@ impl KeptFrames {
         self.frames.is_empty()
     }
 
-    pub(super) fn push(&mut self, at: Instant, frame: &[u8]) {
-        self.bytes += frame.len() + FRAME_COST_BYTES;
-        self.frames.push_back((at, frame.into()));
+    pub(super) fn push(&mut self, at: Instant, frame: Frame<'_>) {
+        let packed = frame.pack();
+        self.bytes += packed.len() + FRAME_COST_BYTES;
+        self.frames.push_back((at, packed));
         while self.bytes > BYTES_MAX && self.pop().is_some() {}
     }
 
+    /// The oldest frame, packed.
     pub(super) fn pop(&mut self) -> Option<Box<[u8]>> {
         let (_, frame) = self.frames.pop_front()?;
         self.bytes -= frame.len() + FRAME_COST_BYTES;
@@ -67,7 +70,8 @@ impl KeptFrames {
 
     /// Forgets the frames that the guest may have got before this instant.
     pub(super) fn forget_before(&mut self, since: Instant) {
-        self.frames.retain(|(at, frame)| *at >= if is_tcp(frame) { since } else { since + LATE_MAX });
+        self.frames
+            .retain(|(at, frame)| *at >= if is_tcp(Frame::unpack(frame).bytes) { since } else { since + LATE_MAX });
         self.bytes = self.frames.iter().map(|(_, frame)| frame.len() + FRAME_COST_BYTES).sum();
     }
 }

@@ -8,11 +8,12 @@
 //! ```
 //!
 //! On the stream socket (QEMU's `-netdev stream`), each frame begins with its length (u32, big endian). QEMU listens on
-//! the socket. The pump connects to it, and reconnects whenever the connection is lost.
+//! the socket. A NIC with offloads has a packet socket instead ([`QemuEnd`]). The pump reconnects whenever the connection is lost.
 
 mod counters;
 mod held;
 mod kept;
+mod link;
 mod outbound;
 mod stream;
 mod thread;
@@ -22,7 +23,6 @@ use std::fmt;
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -41,6 +41,7 @@ use kept::Stage;
 pub use counters::PumpCounters;
 pub use held::HELD_BYTES_MAX;
 pub use kept::Continued;
+pub use link::QemuEnd;
 pub use outbound::Outbound;
 
 /// The settings of a pump.
@@ -53,7 +54,7 @@ pub struct NicPumpSpec {
     ///
     /// It must not block, because a blocked thread can't be ended. QEMU accepts only one client, so another one would
     /// wait.
-    pub connect: fn(&Path) -> io::Result<UnixStream>,
+    pub connect: fn(&Path) -> io::Result<QemuEnd>,
     /// The host's end of the NIC.
     pub tap: Tap,
     /// The hardware address of the guest's NIC.

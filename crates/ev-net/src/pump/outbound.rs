@@ -5,20 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Instant;
 
+use crate::frame::Frame;
 use crate::gate::FrameGate;
-use crate::hold::{OutputHold, Turn, Verdict};
+use crate::hold::{OutputHold, Verdict};
 use crate::tap::Tap;
 
 use super::counters::{Shared, add, subtract};
 use super::held::{HeldFrame, HeldFrames};
-
-/// When frames were read from QEMU.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct WhatWasRead {
-    /// The newest epoch to which the frames can belong.
-    pub turn: Turn,
-    pub at: Instant,
-}
 
 /// Writes frames to the TAP, in the order in which the guest has sent them. Nothing else in the pump writes to the TAP.
 ///
@@ -37,19 +30,20 @@ impl Outbound {
         Self { tap, gate, hold, held: HeldFrames::default(), shared }
     }
 
-    /// Sends, holds or drops a frame of the guest. If the frame must wait, there must be room for it.
-    pub(super) fn take(&mut self, read: WhatWasRead, frame: &[u8]) {
-        let verdict = self.hold.verdict(read.turn);
+    /// Sends, holds or drops a frame that was read from QEMU. If the frame must wait, there must be room for it.
+    pub(super) fn take(&mut self, frame: Frame<'_>) {
+        let turn = self.hold.turn_of_what_was_read();
+        let verdict = self.hold.verdict(turn);
         // If earlier frames wait, this one must wait behind them.
         if verdict != Verdict::Wait && self.held.is_empty() {
             return self.obey(verdict, frame);
         }
-        self.held.push(HeldFrame { turn: read.turn, since: read.at, bytes: frame.into() });
+        self.held.push(HeldFrame { turn, since: Instant::now(), packed: frame.pack() });
         add(&self.shared.held_frames, 1);
-        add(&self.shared.held_bytes, frame.len());
-        self.hold.note_kept(frame.len());
+        add(&self.shared.held_bytes, frame.bytes.len());
+        self.hold.note_kept(frame.bytes.len());
         if verdict == Verdict::Wait {
-            self.hold.note_waits(read.turn, frame);
+            self.hold.note_waits(turn, frame);
         }
     }
 
@@ -58,7 +52,7 @@ impl Outbound {
     }
 
     /// Sends a frame that the guest sent on its old host, as the gate decides. The checkpoint from which it continues includes the frame.
-    pub(super) fn repeat(&self, frame: &[u8]) {
+    pub(super) fn repeat(&self, frame: Frame<'_>) {
         self.obey(Verdict::AskGate, frame);
     }
 
@@ -80,13 +74,14 @@ impl Outbound {
             if verdict == Verdict::Wait {
                 break;
             }
-            let frame = self.held.pop().expect("there is a first one");
+            let held = self.held.pop().expect("there is a first one");
+            let frame = held.frame();
             subtract(&self.shared.held_frames, 1);
             subtract(&self.shared.held_bytes, frame.bytes.len());
             self.hold.note_gone(frame.bytes.len());
-            self.obey(verdict, &frame.bytes);
+            self.obey(verdict, frame);
             if verdict == Verdict::Leave {
-                delays.push(frame.since.elapsed());
+                delays.push(held.since.elapsed());
             }
         }
         if !delays.is_empty() {
@@ -94,7 +89,7 @@ impl Outbound {
         }
     }
 
-    fn obey(&self, verdict: Verdict, frame: &[u8]) {
+    fn obey(&self, verdict: Verdict, frame: Frame<'_>) {
         match verdict {
             Verdict::AskGate if self.gate.is_open() => self.let_out(frame),
             Verdict::AskGate => self.drop_one(&self.shared.dropped_gate_closed),
@@ -103,11 +98,11 @@ impl Outbound {
         }
     }
 
-    fn let_out(&self, frame: &[u8]) {
+    fn let_out(&self, frame: Frame<'_>) {
         match self.tap.write(frame) {
             Ok(()) => {
                 add(&self.shared.sent_frames, 1);
-                add(&self.shared.sent_bytes, frame.len());
+                add(&self.shared.sent_bytes, frame.bytes.len());
             }
             Err(error) => {
                 // The device is down, or its queue is full. Guests must expect lost frames, as on any Ethernet.
@@ -127,8 +122,8 @@ impl Outbound {
 impl Drop for Outbound {
     /// Frames that still wait are dropped with the pump. So the hold must not count them any more.
     fn drop(&mut self) {
-        while let Some(frame) = self.held.pop() {
-            self.hold.note_gone(frame.bytes.len());
+        while let Some(held) = self.held.pop() {
+            self.hold.note_gone(held.frame().bytes.len());
         }
     }
 }

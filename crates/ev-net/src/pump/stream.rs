@@ -1,8 +1,8 @@
 //! Reads and writes frames on QEMU's stream socket, with buffers of limited size. Each frame begins with its length
 //! (u32, big endian).
 
-/// Largest frame, in bytes: QEMU's `NET_BUFSIZE` (net/net.h).
-pub(super) const FRAME_BYTES_MAX: usize = 4096 + 65_536;
+use crate::frame::FRAME_BYTES_MAX;
+
 /// Number of bytes in which the length of a frame is written.
 const LENGTH_BYTES: usize = 4;
 /// Most bytes that are read from QEMU at once. They are enough for the largest frame, or for many frames of usual size.
@@ -28,11 +28,6 @@ pub(super) struct FrameReader {
 impl FrameReader {
     pub(super) fn new() -> Self {
         Self { buffer: vec![0; READ_BYTES_MAX].into_boxed_slice(), start: 0, end: 0 }
-    }
-
-    /// Discards an incomplete frame after the connection was lost.
-    pub(super) fn clear(&mut self) {
-        (self.start, self.end) = (0, 0);
     }
 
     /// The free part of the buffer, for the next read. Call [`Self::filled`] after the read. There is always free space
@@ -81,7 +76,7 @@ impl FrameWriter {
         Self { buffer: Vec::with_capacity(WRITE_BYTES_MAX), written: 0 }
     }
 
-    /// Discards all frames after the connection was lost.
+    /// Discards all frames.
     pub(super) fn clear(&mut self) {
         self.buffer.clear();
         self.written = 0;

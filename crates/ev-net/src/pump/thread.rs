@@ -3,7 +3,6 @@
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,9 +16,10 @@ use rustix::io::Errno;
 use super::NicPumpSpec;
 use super::counters::{Shared, add};
 use super::kept::{GATE_TIME_MAX, KeptFrames, Stage};
-use super::outbound::{Outbound, WhatWasRead};
-use super::stream::{FRAME_BYTES_MAX, FrameReader, FrameWriter, READ_BYTES_MAX};
-use crate::hold::OutputHold;
+use super::link::{Link, Lost, QemuEnd};
+use super::outbound::Outbound;
+use super::stream::READ_BYTES_MAX;
+use crate::frame::{FRAME_BYTES_MAX, Frame};
 use crate::learned::Learned;
 use crate::tap::Tap;
 
@@ -37,18 +37,15 @@ const TROUBLE_PAUSE: Duration = Duration::from_millis(100);
 pub(super) struct Pump {
     name: String,
     socket: PathBuf,
-    connect_now: fn(&Path) -> io::Result<UnixStream>,
+    connect_now: fn(&Path) -> io::Result<QemuEnd>,
     /// The log already says that another process listens on the socket.
     warned: bool,
     tap: Tap,
     mac: MacAddress,
     shared: Arc<Shared>,
     orders: Orders,
-    hold: Arc<OutputHold>,
-    qemu: Option<UnixStream>,
+    qemu: Option<Link>,
     next_connect: Instant,
-    reader: FrameReader,
-    writer: FrameWriter,
     outbound: Outbound,
     learned: Learned,
     frame: Box<[u8]>,
@@ -78,7 +75,7 @@ struct Ready {
 impl Pump {
     pub(super) fn new(spec: NicPumpSpec, shared: Arc<Shared>, orders: Orders, stage: Stage) -> Self {
         let NicPumpSpec { name, socket, connect, tap, mac, gate, hold } = spec;
-        let outbound = Outbound::new(tap.clone(), gate, Arc::clone(&hold), Arc::clone(&shared));
+        let outbound = Outbound::new(tap.clone(), gate, hold, Arc::clone(&shared));
         Self {
             name,
             socket,
@@ -88,11 +85,8 @@ impl Pump {
             mac,
             shared,
             orders,
-            hold,
             qemu: None,
             next_connect: Instant::now(),
-            reader: FrameReader::new(),
-            writer: FrameWriter::new(),
             outbound,
             learned: Learned::default(),
             frame: vec![0; FRAME_BYTES_MAX].into_boxed_slice(),
@@ -142,20 +136,24 @@ impl Pump {
         if let Stage::Delivering(began, continued) = &self.stage
             && (self.qemu.is_some() && self.outbound.is_gate_open() || began.elapsed() >= GATE_TIME_MAX)
         {
-            let own = continued.last_frames.iter().filter(|frame| frame.get(6..12) == Some(&self.mac.0));
+            let last = continued.last_frames.iter().map(|packed| Frame::unpack(packed));
+            let own = last.filter(|frame| frame.bytes.get(6..12) == Some(&self.mac.0));
             own.for_each(|frame| self.outbound.repeat(frame));
             // Without QEMU, they would be stale by the time that it is there.
             self.kept.forget_before(if self.qemu.is_some() { continued.since } else { Instant::now() });
             self.stage = Stage::Running;
         }
         while self.is_running()
-            && self.writer.has_room()
-            && let Some(frame) = self.kept.pop()
+            && self.has_room_in_qemu()
+            && let Some(packed) = self.kept.pop()
         {
-            self.writer.push(&frame);
-            add(&self.shared.received_frames, 1);
-            add(&self.shared.received_bytes, frame.len());
+            pass_on(self.qemu.as_mut(), &self.shared, Frame::unpack(&packed));
         }
+    }
+
+    /// Without QEMU, there is always room: its frames are dropped.
+    fn has_room_in_qemu(&self) -> bool {
+        self.qemu.as_ref().is_none_or(Link::has_room)
     }
 
     fn is_running(&self) -> bool {
@@ -166,9 +164,9 @@ impl Pump {
         let mut qemu_flags = PollFlags::empty();
         // If there is no room to hold more frames, the pump does not read from QEMU, and frames wait there.
         qemu_flags.set(PollFlags::IN, self.is_running() && self.outbound.has_room(READ_BYTES_MAX));
-        qemu_flags.set(PollFlags::OUT, !self.writer.waiting().is_empty());
+        qemu_flags.set(PollFlags::OUT, self.qemu.as_ref().is_some_and(Link::has_waiting));
         // If QEMU does not read, frames wait in the TAP's queue.
-        let tap_flags = if self.writer.has_room() { PollFlags::IN } else { PollFlags::empty() };
+        let tap_flags = if self.has_room_in_qemu() { PollFlags::IN } else { PollFlags::empty() };
         let mut fds = vec![
             PollFd::new(&*self.orders.end, PollFlags::IN),
             PollFd::new(&*self.orders.verdicts, PollFlags::IN),
@@ -223,7 +221,10 @@ impl Pump {
         match (self.connect_now)(&self.socket) {
             Ok(qemu) => {
                 tracing::debug!(nic = self.name, "connected to QEMU");
-                self.qemu = Some(qemu);
+                if let Err(error) = self.tap.set_offloads(matches!(qemu, QemuEnd::Packets(_))) {
+                    tracing::warn!(nic = self.name, %error, "could not set the offloads of the TAP device");
+                }
+                self.qemu = Some(Link::new(qemu));
                 add(&self.shared.connections, 1);
                 self.shared.connected.store(true, Ordering::Relaxed);
             }
@@ -238,49 +239,29 @@ impl Pump {
 
     fn disconnect(&mut self) {
         self.qemu = None;
-        self.reader.clear();
-        self.writer.clear();
         self.kept = KeptFrames::default();
         self.shared.connected.store(false, Ordering::Relaxed);
         tracing::debug!(nic = self.name, "lost the connection to QEMU");
     }
 
-    /// Reads once from QEMU, and passes all complete frames on to the network.
+    /// Reads a batch of frames from QEMU, and passes them on to the network.
     fn carry_out(&mut self) {
-        let Some(qemu) = &self.qemu else { return };
-        match rustix::io::read(qemu, self.reader.space()) {
-            Ok(0) => return self.disconnect(),
-            Ok(bytes) => self.reader.filled(bytes),
-            Err(Errno::AGAIN | Errno::INTR) => return,
-            Err(_) => return self.disconnect(),
-        }
-        // The turn must be asked for after the read: see `turn_of_what_was_read`.
-        let read = WhatWasRead { turn: self.hold.turn_of_what_was_read(), at: Instant::now() };
-        loop {
-            match self.reader.next() {
-                Ok(Some(frame)) => {
-                    if self.learned.note_sent(self.mac, frame) {
-                        self.shared.set_learned(self.learned.addresses());
-                    }
-                    self.outbound.take(read, frame);
-                }
-                Ok(None) => return,
-                Err(out_of_step) => {
-                    tracing::warn!(
-                        nic = self.name,
-                        ?out_of_step,
-                        "QEMU sent an impossible frame length; will reconnect"
-                    );
-                    return self.disconnect();
-                }
+        let Some(qemu) = &mut self.qemu else { return };
+        let read = qemu.read(|frame| {
+            if self.learned.note_sent(self.mac, frame.bytes) {
+                self.shared.set_learned(self.learned.addresses());
             }
+            self.outbound.take(frame);
+        });
+        if let Err(Lost) = read {
+            self.disconnect();
         }
     }
 
-    /// Reads a batch of frames from the TAP into the buffer for QEMU.
+    /// Reads a batch of frames from the TAP, for QEMU.
     fn carry_in(&mut self) {
         for _ in 0..BATCH_FRAMES_MAX {
-            if !self.writer.has_room() {
+            if !self.has_room_in_qemu() {
                 return;
             }
             let bytes = match rustix::io::read(self.tap.fd().as_fd(), &mut *self.frame) {
@@ -288,38 +269,30 @@ impl Pump {
                 // The queue is empty, or the device is down. `wait` pauses if the device is down.
                 Err(_) => return,
             };
-            let frame = &self.frame[..bytes];
-            if self.learned.note_received(self.mac, frame) {
+            let frame = Frame::unpack(&self.frame[..bytes]);
+            if self.learned.note_received(self.mac, frame.bytes) {
                 self.shared.set_learned(self.learned.addresses());
             }
-            if !self.is_running() || !self.kept.is_empty() {
-                if frame.starts_with(&self.mac.0) {
-                    self.kept.push(Instant::now(), frame);
-                }
-            } else if self.qemu.is_some() {
-                self.writer.push(frame);
-                add(&self.shared.received_frames, 1);
-                add(&self.shared.received_bytes, bytes);
-            } else {
-                add(&self.shared.dropped_to_guest, 1);
+            if self.is_running() && self.kept.is_empty() {
+                pass_on(self.qemu.as_mut(), &self.shared, frame);
+            } else if frame.bytes.starts_with(&self.mac.0) {
+                self.kept.push(Instant::now(), frame);
             }
         }
     }
 
-    /// Sends the frames in the buffer to QEMU, as far as QEMU has room for them.
     fn hand_over(&mut self) {
-        let Some(qemu) = &self.qemu else { return };
-        if self.writer.waiting().is_empty() {
-            return;
+        if let Some(Err(Lost)) = self.qemu.as_mut().map(Link::flush) {
+            self.disconnect();
         }
-        // With `write`, a lost connection would cause the signal SIGPIPE instead of an error.
-        match rustix::net::send(qemu, self.writer.waiting(), rustix::net::SendFlags::NOSIGNAL) {
-            Ok(bytes) => self.writer.wrote(bytes),
-            Err(Errno::AGAIN | Errno::INTR) => {}
-            // QEMU has ended. The guest's last frames can still be in the socket. `carry_out` disconnects when it has
-            // read them.
-            Err(Errno::PIPE | Errno::CONNRESET) => self.writer.clear(),
-            Err(_) => self.disconnect(),
-        }
+    }
+}
+
+fn pass_on(qemu: Option<&mut Link>, shared: &Shared, frame: Frame<'_>) {
+    if qemu.is_some_and(|qemu| qemu.push(frame)) {
+        add(&shared.received_frames, 1);
+        add(&shared.received_bytes, frame.bytes.len());
+    } else {
+        add(&shared.dropped_to_guest, 1);
     }
 }

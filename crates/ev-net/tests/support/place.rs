@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use ev_net::{Links, NicPump, NicPumpSpec, OutputHold, Tap};
+use ev_net::{Links, NicPump, NicPumpSpec, OutputHold, QemuEnd, Tap};
 use ev_types::ids::MacAddress;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
@@ -79,7 +79,7 @@ impl Place {
             connect: |path| {
                 let stream = std::os::unix::net::UnixStream::connect(path)?;
                 stream.set_nonblocking(true)?;
-                Ok(stream)
+                Ok(QemuEnd::Stream(stream))
             },
             tap,
             mac: GUEST,

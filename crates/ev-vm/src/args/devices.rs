@@ -29,6 +29,13 @@ const SATA_PORTS: usize = 6;
 /// spoils those of IPv6. In QEMU 8, each `cont` can set its link back by half a second. The older e1000 does neither.
 const E1000E_SINCE: (u32, u32) = (9, 0);
 
+/// Properties of virtio NICs, by the first machine type that has them on. Packet sockets can't carry such frames, or need a newer kernel.
+const UDP_OFFLOADS: [((u32, u32), &[&str]); 3] = [
+    ((0, 0), &["host_ufo", "guest_ufo"]),
+    ((8, 2), &["host_uso", "guest_uso4", "guest_uso6"]),
+    ((10, 2), &["host_tunnel", "host_tunnel_csum", "guest_tunnel", "guest_tunnel_csum"]),
+];
+
 /// Adds fields to those that a device has already.
 fn with(mut device: Value, more: Value) -> Value {
     if let (Some(fields), Value::Object(more)) = (device.as_object_mut(), more) {
@@ -106,11 +113,13 @@ pub(super) fn add_disk(arguments: &mut Arguments, spec: &GuestSpec, source: &Dis
     arguments.json("-device", &with(device, boot_index));
 }
 
-pub(crate) fn nic(spec: &GuestSpec, nic: NicSource) -> Parts {
+/// `tap`: the number or name by which QEMU knows the descriptor of the NIC's TAP device, if it has one.
+pub(crate) fn nic(spec: &GuestSpec, nic: NicSource, tap: Option<&str>) -> Parts {
     let NicSource { mac, place, bus } = nic;
     let name = nic_name(place);
     let socket = json!({"type": "unix", "path": format!("{name}.sock")});
-    let has_e1000e = machine_version(&spec.machine).is_some_and(|version| version >= E1000E_SINCE);
+    let is_since = |first| machine_version(&spec.machine).is_some_and(|version| version >= first);
+    let has_e1000e = is_since(E1000E_SINCE);
     let (driver, kind) = match spec.nic_model {
         NicModel::Virtio => ("virtio-net-pci", "virtio"),
         // The e1000e is for PCI Express only.
@@ -121,14 +130,17 @@ pub(crate) fn nic(spec: &GuestSpec, nic: NicSource) -> Parts {
     let device = json!({
         "driver": driver, "id": format!("{kind}-{name}"), "netdev": name, "mac": mac.to_string(), "romfile": "",
     });
-    Parts {
-        behind: json!({"type": "stream", "id": name, "server": true, "addr": socket}),
-        device: with(device, address(bus, FIRST_NIC_SLOT + place, FIRST_NIC_SLOT_BEHIND_BRIDGE + place)),
-    }
+    let device = with(device, address(bus, FIRST_NIC_SLOT + place, FIRST_NIC_SLOT_BEHIND_BRIDGE + place));
+    let Some(tap) = tap else {
+        return Parts { behind: json!({"type": "stream", "id": name, "server": true, "addr": socket}), device };
+    };
+    let known = UDP_OFFLOADS.iter().filter(|(first, _)| is_since(*first)).flat_map(|(_, names)| *names);
+    let switched_off = known.map(|name| ((*name).to_owned(), Value::Bool(false))).collect();
+    Parts { behind: json!({"type": "tap", "id": name, "fd": tap}), device: with(device, switched_off) }
 }
 
-pub(super) fn add_nic(arguments: &mut Arguments, spec: &GuestSpec, source: NicSource) {
-    let Parts { behind, device } = nic(spec, source);
+pub(super) fn add_nic(arguments: &mut Arguments, spec: &GuestSpec, source: NicSource, tap: Option<i32>) {
+    let Parts { behind, device } = nic(spec, source, tap.map(|number| number.to_string()).as_deref());
     arguments.json("-netdev", &behind);
     arguments.json("-device", &device);
 }

@@ -30,6 +30,8 @@ pub(crate) fn spec(system: GuestSystem, disks: usize) -> GuestSpec {
         disks: (0..disks).map(disk).collect(),
         nics: (0..NICS_MAX).map(nic).collect(),
         nic_model: if system == GuestSystem::Windows { NicModel::Intel } else { NicModel::Virtio },
+        has_offloads: false,
+        is_paused_often: false,
         driver_cd: Some("/library/drivers".into()),
         agent_port: false,
         start: StartState::Running,

@@ -2,10 +2,15 @@
 //! whoever listens. It ends with the connection; everyone who still waits is then told.
 
 use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
 
 use futures::StreamExt;
+use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWriteExt, Interest};
+use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tokio_util::codec::{FramedRead, LinesCodec};
@@ -26,6 +31,8 @@ type Answer = oneshot::Sender<Result<Value, QmpError>>;
 pub(super) struct Request {
     pub command: String,
     pub arguments: Value,
+    /// QEMU gets a copy with the command.
+    pub descriptor: Option<OwnedFd>,
     pub answer: Answer,
 }
 
@@ -123,13 +130,30 @@ impl Connection {
         }
     }
 
-    async fn send(&mut self, Request { command, arguments, answer }: Request) -> Result<(), Ended> {
+    async fn send(&mut self, Request { command, arguments, descriptor, answer }: Request) -> Result<(), Ended> {
         if self.pending.len() >= COMMANDS_PENDING_MAX {
             return Err(Ended::Stuck);
         }
         let line = command_line(self.next_id, &command, &arguments);
         self.pending.insert(self.next_id, Pending { command, answer });
         self.next_id += 1;
-        self.write.write_all(line.as_bytes()).await.map_err(|_| Ended::ByQemu)
+        let sent = match descriptor {
+            Some(descriptor) => self.send_with(line.as_bytes(), &descriptor).await.map_err(|_| Ended::ByQemu)?,
+            None => 0,
+        };
+        self.write.write_all(&line.as_bytes()[sent..]).await.map_err(|_| Ended::ByQemu)
+    }
+
+    /// Sends the descriptor with the first bytes, and returns their number.
+    async fn send_with(&self, bytes: &[u8], descriptor: &OwnedFd) -> io::Result<usize> {
+        let socket: &UnixStream = self.write.as_ref();
+        let send = || {
+            let (mut space, descriptors) =
+                ([MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))], [descriptor.as_fd()]);
+            let mut control = SendAncillaryBuffer::new(&mut space);
+            control.push(SendAncillaryMessage::ScmRights(&descriptors));
+            Ok(rustix::net::sendmsg(socket, &[IoSlice::new(bytes)], &mut control, SendFlags::NOSIGNAL)?)
+        };
+        socket.async_io(Interest::WRITABLE, send).await
     }
 }

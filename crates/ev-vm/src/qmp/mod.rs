@@ -5,6 +5,7 @@ mod direct;
 mod message;
 
 use std::collections::BTreeSet;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -187,8 +188,15 @@ impl Qmp {
     /// QEMU refused, did not answer in time, or is gone.
     pub async fn execute_within(&self, time_max: Duration, command: &str, arguments: Value) -> Result<Value, QmpError> {
         let deadline = Instant::now() + time_max;
-        let answer = self.ask(deadline, command, arguments).await;
+        let answer = self.ask(deadline, command, arguments, None).await;
         wait_for(answer, deadline, time_max, command).await
+    }
+
+    /// Gives QEMU a copy of a descriptor, which a later command can take by this name.
+    pub(crate) async fn give(&self, name: &str, descriptor: OwnedFd) -> Result<(), QmpError> {
+        let deadline = Instant::now() + COMMAND_TIME_MAX;
+        let answer = self.ask(deadline, "getfd", serde_json::json!({ "fdname": name }), Some(descriptor)).await;
+        wait_for(answer, deadline, COMMAND_TIME_MAX, "getfd").await.map(drop)
     }
 
     async fn ask(
@@ -196,9 +204,10 @@ impl Qmp {
         deadline: Instant,
         command: &str,
         arguments: Value,
+        descriptor: Option<OwnedFd>,
     ) -> oneshot::Receiver<Result<Value, QmpError>> {
         let (sender, receiver) = oneshot::channel();
-        let request = Request { command: command.to_owned(), arguments, answer: sender };
+        let request = Request { command: command.to_owned(), arguments, descriptor, answer: sender };
         // If it is not sent, the sender is dropped with it, and the receiver says so.
         let _ = timeout_at(deadline, self.requests.send(request)).await;
         receiver
@@ -271,7 +280,7 @@ impl Qmp {
     pub async fn stop(&self) -> Result<Stopped, QmpError> {
         let mut events = self.events();
         let deadline = Instant::now() + COMMAND_TIME_MAX;
-        let mut answer = self.ask(deadline, "stop", Value::Null).await;
+        let mut answer = self.ask(deadline, "stop", Value::Null, None).await;
         let stopped = async {
             loop {
                 match events.recv().await {

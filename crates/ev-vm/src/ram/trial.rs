@@ -92,6 +92,8 @@ pub async fn try_tracking(
         has_bridge: false,
         nics: Vec::new(),
         nic_model: NicModel::Virtio,
+        has_offloads: false,
+        is_paused_often: true,
         driver_cd: None,
         agent_port: false,
         start: StartState::Stopped,

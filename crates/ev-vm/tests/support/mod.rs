@@ -124,6 +124,8 @@ impl Folders {
             system: GuestSystem::Linux,
             nics: vec![nic(0, Bus::Root)],
             nic_model: NicModel::Virtio,
+            has_offloads: false,
+            is_paused_often: false,
             driver_cd: None,
             agent_port: false,
             start: StartState::Running,
