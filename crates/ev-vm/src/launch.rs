@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use ev_types::vm::{DISKS_MAX, Firmware, NICS_MAX};
 use rustix::fs::{FlockOperation, Gid};
@@ -28,6 +29,9 @@ use crate::user::{QemuUser, User, UserError};
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The first version with `-machine aux-ram-share`.
 const SHARES_OTHER_BLOCKS: Version = Version { major: 10, minor: 0, micro: 0 };
+/// [`is_locked`] holds the lock of `qemu.pid` for an instant, so a start tries it this often, with this pause.
+const LOCK_ATTEMPTS: u32 = 50;
+const LOCK_PAUSE: Duration = Duration::from_millis(5);
 
 fn file_error<'a>(what: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> StartError + 'a {
     move |source| StartError::File { what, path: path.to_owned(), source }
@@ -42,11 +46,17 @@ pub(crate) fn lock_pid_file(paths: &GuestPaths) -> Result<PidFile, StartError> {
         Ok(PidFile { number: number.into(), lock: File::open(&path)?.into() })
     };
     let file = open().map_err(file_error("could not open", &path))?;
-    match rustix::fs::flock(&file.lock, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::AlreadyRuns { pid: read_pid(&path).unwrap_or_default() }),
-        Err(error) => Err(file_error("could not lock", &path)(error.into())),
+    for _ in 0..LOCK_ATTEMPTS {
+        // The number of the last QEMU may be that of another VM's by now.
+        let locked = rustix::fs::flock(&file.lock, FlockOperation::NonBlockingLockExclusive)
+            .and_then(|()| rustix::fs::ftruncate(&file.number, 0));
+        match locked {
+            Ok(()) => return Ok(file),
+            Err(rustix::io::Errno::WOULDBLOCK) => std::thread::sleep(LOCK_PAUSE),
+            Err(error) => return Err(file_error("could not lock", &path)(error.into())),
+        }
     }
+    Err(StartError::AlreadyRuns { pid: read_pid(&path).unwrap_or_default() })
 }
 
 /// The number in `qemu.pid`. Means something only while the file is locked.
@@ -318,4 +328,26 @@ pub enum AllowError {
     User(#[from] UserError),
     #[error("could not let QEMU's user connect to {}: {source}; ev-am must run as root", path.display())]
     Socket { path: PathBuf, source: io::Error },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_look_at_the_lock_does_not_count_as_a_running_qemu_and_the_old_number_is_gone() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut paths = crate::args::tests::spec(ev_types::vm::GuestSystem::Linux, 1).paths;
+        paths.run_dir = folder.path().to_owned();
+        fs::write(paths.pid_file(), "4711\n").unwrap();
+        let look = File::open(paths.pid_file()).unwrap();
+        rustix::fs::flock(&look, FlockOperation::LockShared).unwrap();
+        std::thread::spawn(move || {
+            std::thread::sleep(LOCK_PAUSE);
+            drop(look);
+        });
+        let _lock = lock_pid_file(&paths).unwrap();
+        assert_eq!(read_pid(&paths.pid_file()), None);
+        assert!(matches!(lock_pid_file(&paths), Err(StartError::AlreadyRuns { .. })));
+    }
 }
