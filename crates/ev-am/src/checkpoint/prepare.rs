@@ -102,6 +102,10 @@ pub async fn prepare(qemu: &Qemu, spec: &GuestSpec, theirs: Option<&str>) -> Res
     }
     let spare = Spare::prepare(qemu, &accelerator, spec).await.map_err(|error| error.to_string())?;
     let waiting = WaitingQemu::prepare(qemu, &accelerator, spec).await.map_err(|error| error.to_string())?;
+    if spare.has_more_than(waiting.guest()) {
+        end(waiting.guest()).await;
+        return Err("the standby could not make TAP devices for the guest's NICs; its log says why".to_owned());
+    }
     let pid = waiting.guest().pid();
     ev_priority::lower_processors(pid);
     let shape = MemoryShape::from(&waiting.memory().layout());

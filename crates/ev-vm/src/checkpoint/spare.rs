@@ -52,6 +52,13 @@ impl Spare {
         Ok(Self { guest, qmp, machine: spec.machine })
     }
 
+    /// Whether it has TAP devices that this QEMU could not get. Then it would load a state that this one refuses.
+    #[must_use]
+    pub fn has_more_than(&self, waiting: &Guest) -> bool {
+        let has_taps = |guest: &Guest| ev_net::PrivateNetwork::of_process(guest.pid()).is_some();
+        has_taps(&self.guest.0) && !has_taps(waiting)
+    }
+
     /// Loads a device state, and ends. The standby's memory must be that of the same checkpoint until this returns.
     ///
     /// # Errors
