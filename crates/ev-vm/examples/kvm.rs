@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use ev_vm::checkpoint::{Capture, Checkpoint, EpochBuffer};
 use ev_vm::ram::GuestMemory;
-use ev_vm::{Accelerator, Guest, Qemu};
+use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use support::checkpoints::taken;
@@ -40,8 +40,9 @@ async fn main() {
             "faults_per_written_page": faults_per_page(&qemu, machine, 0).await,
             "faults_per_written_page_while_reading": faults_per_page(&qemu, machine, 1_024).await,
             "empty_64_gib_real_mib": real_mib(&qemu, machine).await,
-            "kvm_calls_1_disk": calls(&qemu, machine, 1).await,
-            "kvm_calls_16_disks": calls(&qemu, machine, 16).await,
+            "kvm_calls_1_disk": calls(&qemu, machine, 1, true).await,
+            "kvm_calls_16_disks": calls(&qemu, machine, 16, true).await,
+            "kvm_calls_16_disks_protected_later": calls(&qemu, machine, 16, false).await,
         }),
         _ => panic!("say pauses or counts"),
     };
@@ -124,9 +125,9 @@ async fn real_mib(qemu: &Qemu, machine: &str) -> u64 {
 }
 
 /// Calls into KVM for each checkpoint of Linux on two processors. Those that run the guest or bring it interrupts do not count.
-async fn calls(qemu: &Qemu, machine: &str, disks: usize) -> Value {
+async fn calls(qemu: &Qemu, machine: &str, disks: usize, is_paused_often: bool) -> Value {
     let folders = Folders::new();
-    let mut spec = tiny(&folders, machine, 256, "");
+    let mut spec = GuestSpec { is_paused_often, ..tiny(&folders, machine, 256, "") };
     let _servers = folders.add_disks(&mut spec, disks).await;
     let guest = Ending(Guest::start(qemu, &Accelerator::Kvm, &spec).await.unwrap());
     until_said(&folders, "ready on port").await;

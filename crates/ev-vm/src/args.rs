@@ -202,12 +202,28 @@ fn machine(arguments: &mut Arguments, qemu: &Qemu, accelerator: &Accelerator, sp
             arguments.option("-global", format!("{device}.ioeventfd=off"));
         }
     }
+    if *accelerator == Accelerator::Kvm {
+        serve_disks(arguments, spec);
+    }
     arguments.option("-sandbox", "on,obsolete=deny,elevateprivileges=deny,spawn=deny,resourcecontrol=deny");
     arguments.option("-msg", "timestamp=on");
     if spec.system == GuestSystem::Linux {
         arguments.json("-object", &json!({"qom-type": "rng-builtin", "id": "entropy"}));
         let rng = json!({"driver": "virtio-rng-pci", "rng": "entropy", "bus": "pcie.0", "addr": slot(RNG_SLOT)});
         arguments.json("-device", &rng);
+    }
+}
+
+/// Chooses the thread that takes the requests of virtio disks under KVM. It is no part of the device state.
+fn serve_disks(arguments: &mut Arguments, spec: &GuestSpec) {
+    if spec.is_paused_often {
+        // The guest's processors do it. Otherwise each pause would make seven calls into KVM for the interrupts of each disk.
+        arguments.option("-global", "virtio-blk-pci.ioeventfd=off");
+    } else if spec.system == GuestSystem::Linux {
+        // The main thread has the network and the screen. While a thread polls, it tells the guest not to announce requests. A
+        // checkpoint could keep that order, and a QEMU without the thread would never take it back.
+        arguments.option("-object", "iothread,id=disks,poll-max-ns=0");
+        arguments.option("-global", "virtio-blk-pci.iothread=disks");
     }
 }
 

@@ -145,3 +145,14 @@ fn devices_that_came_later_are_behind_the_bridge_and_keep_their_slots() {
     let windows = GuestSpec { machine: "pc-q35-10.0".to_owned(), nic_model: NicModel::Intel, ..later };
     assert!(!drivers(&windows).contains("e1000e"), "that one is for PCI Express only");
 }
+
+#[test]
+fn under_kvm_disks_have_a_thread_of_their_own_unless_the_guest_is_paused_often() {
+    let has = |is_paused_often, word: &str| {
+        let spec = GuestSpec { is_paused_often, ..spec(GuestSystem::Linux, 1) };
+        let line = command_line(&Qemu::at(Path::new("qemu"), None), &Accelerator::Kvm, &spec, &OpenFiles::default());
+        line.iter().any(|argument| argument == word)
+    };
+    let words = ["iothread,id=disks,poll-max-ns=0", "virtio-blk-pci.ioeventfd=off"];
+    assert_eq!([false, true].map(|often| words.map(|word| has(often, word))), [[true, false], [false, true]]);
+}
