@@ -19,6 +19,8 @@ const REQUESTS_MAX: usize = 256;
 const REQUEST_BYTES_MAX: u64 = 128 << 20;
 /// Clients at once; one more is turned away.
 const CLIENTS_MAX: usize = 32;
+/// With Linux's usual 208 KiB, both sides would wake each other five times for the reply to a read of 1 MiB.
+const SEND_BYTES: usize = 2 << 20;
 
 /// One client.
 pub struct Client {
@@ -95,6 +97,8 @@ impl Thread {
                 tracing::warn!(disk = %self.spec.disk, "too many NBD clients; one was turned away");
                 continue;
             }
+            // It only costs speed if this fails.
+            let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BYTES);
             let mut out = SendQueue::default();
             let export = Export { name: self.export_name(), size_bytes: self.spec.size_bytes };
             let connection = Connection::new(export, &mut out);
