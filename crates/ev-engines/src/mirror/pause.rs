@@ -81,6 +81,12 @@ impl Pauses {
         is_ready
     }
 
+    /// Whether no pause is being prepared or under way.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.phase == Phase::Running
+    }
+
     /// Whether answers to the guest must wait.
     #[must_use]
     pub fn withholds_answers(&self) -> bool {

@@ -25,6 +25,11 @@ impl StagedShare {
         self.own = own;
         sum.saturating_sub(own)
     }
+
+    /// What the other disks hold back.
+    pub fn elsewhere(&self) -> u64 {
+        self.gate.staged_bytes().load(Ordering::Relaxed).saturating_sub(self.own)
+    }
 }
 
 impl Drop for StagedShare {

@@ -207,12 +207,40 @@ fn an_end_is_not_clean_while_the_standby_lacks_what_was_acknowledged() {
 }
 
 #[test]
+fn a_guest_that_has_filled_its_epoch_waits_for_the_next_one_but_no_pause_does() {
+    let pair = ahead();
+    let mut client = Client::connect(&pair.a.socket());
+    let data = pattern(5, 4 << 20);
+    (0..16).for_each(|at| client.write(at * 4 * MIB, &data));
+    let waits = |client: &mut Client| {
+        client.start_write(0, &pattern(6, 4096));
+        client.set_timeout(Some(Duration::from_millis(300)));
+        assert!(client.reply().is_err(), "the standby could not hold many such epochs");
+        client.set_timeout(Some(wait_timeout()));
+    };
+    waits(&mut client);
+    pair.a.disk().guest_stops().unwrap();
+    assert_eq!(client.reply().unwrap(), 0);
+    pair.a.disk().guest_resumes().unwrap();
+    // The disk has obeyed by the time that it answers this.
+    let (done, resumed) = std::sync::mpsc::channel();
+    pair.a.disk().when_durable(Box::new(move |ok| done.send(ok).unwrap())).unwrap();
+    assert!(resumed.recv().unwrap());
+    waits(&mut client);
+    mark(&pair, 2).unwrap();
+    assert_eq!(client.reply().unwrap(), 0);
+}
+
+#[test]
 fn a_guest_that_writes_more_than_the_standby_can_hold_goes_on_without_it() {
     let pair = ahead();
     let mut client = Client::connect(&pair.a.socket());
     let data = pattern(5, 4 << 20);
     for at in 0..70 {
         client.write(at % 60 * 4 * MIB, &data);
+        if at % 15 == 14 {
+            mark(&pair, 2 + at / 15).unwrap();
+        }
     }
     let lost = |event: &DiskEvent| matches!(event, DiskEvent::EpochsLost { session: SESSION, .. });
     pair.b.until_event("too much is staged", lost);
@@ -227,15 +255,15 @@ fn a_standby_that_is_still_writing_makes_the_guest_wait_instead_of_being_lost() 
     let mut client = Client::connect(&pair.a.socket());
     let socket = pair.a.socket();
     let data = pattern(7, 4 << 20);
-    for epoch in 2..6 {
-        for at in 0..50 {
-            client.write(at * 4 * MIB + epoch * 4096, &data);
+    for epoch in 2..14 {
+        for at in 0..16 {
+            client.write((epoch % 3 * 16 + at) * 4 * MIB + epoch * 4096, &data);
         }
         mark(&pair, epoch).unwrap();
         staged(&pair, epoch);
         pair.b.disk().apply_epoch(SESSION, Epoch(epoch)).unwrap();
     }
-    apply_told(&pair, 5);
+    apply_told(&pair, 13);
     assert!(pair.b.bytes() == pair.a.bytes());
     drop(Client::connect(&socket));
 }

@@ -18,6 +18,8 @@ use crate::link::codec::LinkVersion;
 /// With so much queued for the partner while writing ahead, no more of the guest's requests are taken until it has got some. A partner
 /// that takes nothing for as long as the partner timeout is given up with its link.
 const AHEAD_QUEUE_BYTES_MAX: u64 = 64 << 20;
+/// With so much written to all disks of the VM in one epoch, no more requests are taken until its pause. The standby holds back three epochs at most.
+const EPOCH_BYTES_MAX: u64 = 64 << 20;
 /// With so much staged for all disks of the VM, nothing more is received while decided epochs are being written, so that the active side waits instead of
 /// losing its standby. Below the engine's own limit by more than one window of the link and one request.
 const STAGED_PAUSE_BYTES: u64 = 192 << 20;
@@ -60,6 +62,9 @@ impl Thread {
         if outcome.is_ok() && epoch == Epoch::FIRST {
             self.bytes_ahead.store(0, Ordering::Relaxed);
         }
+        self.epoch_bytes = 0;
+        // Before the answer: the next request of any disk must not wait for this epoch.
+        self.share_staged();
         let _ = marked.try_send(outcome);
     }
 
@@ -75,18 +80,21 @@ impl Thread {
     }
 
     /// Counts what is sent to the partner ahead of its confirmation.
-    pub fn count_ahead(&self, message: &Message) {
+    pub fn count_ahead(&mut self, message: &Message) {
         if let Message::Write { write: Write { kind: WriteKind::Data, extent, .. }, .. } = message
             && self.is_ahead()
         {
             self.bytes_ahead.fetch_add(u64::from(extent.length), Ordering::Relaxed);
+            self.epoch_bytes += u64::from(extent.length);
         }
     }
 
-    /// Whether the guest has to wait because the partner is too slow for what it writes ahead.
+    /// Whether the guest has to wait, because the partner is too slow for what it writes ahead or could not hold more of this epoch.
     pub fn is_too_far_ahead(&self) -> bool {
-        let queued = || self.link.as_ref().map_or(0, |link| link.session.queued_bytes());
-        self.is_ahead() && queued() > AHEAD_QUEUE_BYTES_MAX
+        let Some(link) = self.link.as_ref().filter(|_| self.is_ahead()) else { return false };
+        // A pause waits for all requests, so they must be taken then.
+        let is_epoch_full = self.epoch_bytes + self.staged.elsewhere() >= EPOCH_BYTES_MAX && self.pausing.is_running();
+        is_epoch_full || link.session.queued_bytes() > AHEAD_QUEUE_BYTES_MAX
     }
 
     /// A partner that lives and takes nothing must not stop a guest that could go on without it.
@@ -98,10 +106,11 @@ impl Thread {
         }
     }
 
-    /// Tells the other disks what this one holds back, and the engine what they do.
+    /// Tells the other disks what this one holds back or has its partner hold back, and the engine what they do.
     pub fn share_staged(&mut self) {
         let own = match &self.engine {
             Engine::Replica(replica) => replica.staged_bytes(),
+            Engine::Coordinator(_) if self.is_ahead() => self.epoch_bytes,
             Engine::Idle(_) | Engine::Coordinator(_) => 0,
         };
         let elsewhere = self.staged.set(own);

@@ -104,6 +104,8 @@ pub struct Thread {
     wake: Arc<OwnedFd>,
     bytes_ahead: Arc<AtomicU64>,
     staged: StagedShare,
+    /// Written ahead of the partner since the last mark.
+    epoch_bytes: u64,
     unanswered: Arc<AtomicBool>,
     ring: Ring,
     pool: BufferPool,
@@ -184,6 +186,7 @@ impl Thread {
         let pausing = Pausing::new(BarrierShare::new(&shared.gate, &shared.wake));
         Ok(Self {
             staged: StagedShare::new(&shared.gate),
+            epoch_bytes: 0,
             gate: shared.gate,
             report: shared.report,
             events: shared.events,

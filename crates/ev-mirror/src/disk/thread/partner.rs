@@ -320,8 +320,8 @@ impl Thread {
 
     /// Queues a message of the engine.
     pub fn send(&mut self, message: &Message) {
-        let data = data_op(message).and_then(|op| self.ops.get(&op)).and_then(|op| op.data.as_ref());
         self.count_ahead(message);
+        let data = data_op(message).and_then(|op| self.ops.get(&op)).and_then(|op| op.data.as_ref());
         if let Some(link) = &mut self.link {
             link.session.send(message, data.map_or(&[], IoBuffer::data));
             link.spoken = Instant::now();

@@ -32,6 +32,10 @@ impl Pausing {
         self.order.withholds_answers()
     }
 
+    pub fn is_running(&self) -> bool {
+        self.order.is_running()
+    }
+
     /// Forgets everything, because the disk's role ends.
     pub fn reset(&mut self) {
         (self.ready, self.wants_flush) = (None, false);
