@@ -24,6 +24,7 @@ mod pace;
 mod primary;
 mod room;
 mod standby;
+mod stretch;
 #[cfg(test)]
 mod tests;
 

@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use ev_types::time::Instant;
 
+use super::stretch::Stretch;
+
 /// Limits of the pace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PaceLimits {
     /// A guest that nobody waits for has a checkpoint this often: the most work that a takeover repeats.
     pub idle: Duration,
+    /// The same for a guest that writes the same many pages again and again. Each checkpoint costs it a fault for each of them.
+    pub idle_max: Duration,
     /// The guest runs at least this many times as long as its last pause took, while nobody waits for what it sends.
     pub run_per_pause: u32,
     /// The same while somebody waits, and it has more to do. With less its pauses and page faults take it more than those gain who wait:
@@ -30,6 +34,7 @@ impl Default for PaceLimits {
     fn default() -> Self {
         Self {
             idle: Duration::from_secs(1),
+            idle_max: Duration::from_secs(4),
             run_per_pause: 9,
             run_per_pause_waiting: 7,
             run_per_pause_resting: 1,
@@ -51,11 +56,26 @@ pub struct Pace {
     rested: bool,
     /// When the guest was last let go on by a brake.
     braked: Option<Instant>,
+    stretch: Stretch,
 }
 
 impl Pace {
     pub(super) fn new(limits: PaceLimits, now: Instant) -> Self {
-        Self { limits, began: now, last_pause: Duration::ZERO, output_waits: false, rested: false, braked: None }
+        let stretch = Stretch::new(limits.idle, limits.idle_max);
+        Self {
+            limits,
+            began: now,
+            last_pause: Duration::ZERO,
+            output_waits: false,
+            rested: false,
+            braked: None,
+            stretch,
+        }
+    }
+
+    /// The epoch that is being captured has so many pages.
+    pub(super) fn wrote(&mut self, now: Instant, pages: u32) {
+        self.stretch.ended(now.since(self.began), pages);
     }
 
     pub(super) fn output(&mut self) {
@@ -94,7 +114,7 @@ impl Pace {
         };
         unconfirmed < self.limits.unconfirmed
             && ran >= self.last_pause * least
-            && (self.output_waits || ran >= self.limits.idle)
+            && (self.output_waits || ran >= self.stretch.length())
     }
 
     /// Whether a checkpoint would be due if the guest rested now, and is not otherwise.

@@ -46,6 +46,10 @@ pub enum Event {
     Filled {
         session: Session,
     },
+    /// The guest has written so many pages in the epoch that is being captured. It may come before [`Event::Captured`].
+    Wrote {
+        pages: u32,
+    },
     /// The pause is over: the epoch's checkpoint is staged on this host and goes out by itself. Flushes that were answered
     /// during the pause are done on this host.
     Captured {
@@ -68,7 +72,7 @@ pub enum Event {
     },
     /// The guest stood still for the sake of its pace, and runs again; or it could not be stopped now.
     Braked,
-    /// A frame or an acknowledgement waits for its epoch.
+    /// A frame or an acknowledgement waits for its epoch, or the standby holds back many disk writes for it.
     OutputWaits,
     /// The guest's processors have nothing to do at this instant; asked for by [`Primary::waits_for_rest`].
     Rested,
@@ -242,6 +246,7 @@ impl Primary {
             }
             Event::Heard => self.heard = now,
             Event::Filled { session } => self.filled |= self.session == Some(session),
+            Event::Wrote { pages } => self.pace.wrote(now, pages),
             Event::Captured { epoch, pause } => self.captured(now, epoch, pause),
             Event::CaptureFailed { held } => {
                 self.capturing = held;

@@ -486,6 +486,8 @@ impl World {
                 self.send(1 + index, Message::Disk(session, part));
             }
         }
+        // The same many pages for some epochs, so that they get longer.
+        self.tell(Event::Wrote { pages: if epoch.0 % 8 == 7 { 40_000 } else { 20_000 } });
         self.tell(Event::Captured { epoch, pause });
     }
 

@@ -182,10 +182,17 @@ impl Driver {
                     TICK_WAITING
                 }
             }
+            Phase::Protected if self.is_quiet() => CLOCK_INTERVAL.saturating_sub(self.clock_at.elapsed()).max(TICK_ON),
             Phase::Filling | Phase::Joining | Phase::Protected | Phase::Parting => TICK_ON,
             Phase::Off if self.wish == Wish::Yes => TICK_ON,
             Phase::Off => TICK_OFF,
         }
+    }
+
+    /// Whether the standby has confirmed each checkpoint, and holds back no disk write.
+    fn is_quiet(&self) -> bool {
+        self.engine.running() == self.engine.confirmed().next()
+            && self.work.as_ref().is_some_and(|work| work.disk_bytes() == work.disk_bytes_before)
     }
 
     fn tick(&mut self) {
@@ -205,6 +212,10 @@ impl Driver {
                 self.stats.sent(shipper.counters().pages(), shipper.counters().bytes());
                 self.stats.filled(shipper.filled_bytes());
             }
+        }
+        // A checkpoint that was under way has made the engine forget a snapshot's order.
+        if self.work.as_ref().is_some_and(|work| work.has_many_disk_writes() || self.snapshots.is_wanted()) {
+            self.tell(Event::OutputWaits);
         }
         let rested = self.engine.waits_for_rest(boot_time()) && self.may_pause_often();
         self.tell(if rested { Event::Rested } else { Event::Tick });

@@ -67,6 +67,10 @@ impl SnapshotOrders {
         self.wanted = Some(order);
     }
 
+    pub fn is_wanted(&self) -> bool {
+        self.wanted.is_some()
+    }
+
     /// The snapshot to mark at the end of this epoch. At the end of the first epoch the disks are not ready yet.
     pub fn at_end_of(&mut self, epoch: Epoch) -> Option<Marking> {
         let SnapshotOrder { mark, on, marked, settled } = self.wanted.take_if(|_| epoch > Epoch::FIRST)?;

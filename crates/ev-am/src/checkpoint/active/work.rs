@@ -39,6 +39,8 @@ const STANDING_PART: u32 = 2;
 const RUNNING_PARTS: [u32; 4] = [8, 16, 32, 64];
 /// After these tries it stands still for longer, by a half with each one more, up to this.
 const STANDING_MAX: Duration = Duration::from_millis(500);
+/// An epoch with so many bytes of disk writes ends as if a frame waited for it.
+const EPOCH_DISK_BYTES: u64 = 24 << 20;
 /// How long a disk's thread may take to mark the end of an epoch.
 const MARK_TIME_MAX: Duration = Duration::from_millis(300);
 
@@ -56,6 +58,8 @@ pub struct Work {
     pub pending: Option<Pending>,
     /// Pages of the last epoch.
     pub last_pages: usize,
+    /// [`Self::disk_bytes`] at the last checkpoint.
+    pub disk_bytes_before: u64,
     /// What is known of why it ends.
     pub why: Option<String>,
 }
@@ -134,6 +138,7 @@ impl Work {
             passes: 0,
             pending: None,
             last_pages: 0,
+            disk_bytes_before: 0,
             why: None,
         }
     }
@@ -151,6 +156,16 @@ impl Work {
         let (capture, buffer) = (self.capture.take()?, self.free.pop()?);
         self.pending = None;
         Some((pending, capture, buffer))
+    }
+
+    /// What the guest has written to its disks during this session.
+    pub fn disk_bytes(&self) -> u64 {
+        self.disks.iter().map(|(_, disk)| disk.bytes_ahead()).sum()
+    }
+
+    /// Whether the standby holds back so many disk writes that the epoch should end. Soon the disks would take no more.
+    pub fn has_many_disk_writes(&self) -> bool {
+        self.disk_bytes().saturating_sub(self.disk_bytes_before) >= EPOCH_DISK_BYTES
     }
 
     /// Whether the guest has nothing to do at this instant.

@@ -60,6 +60,8 @@ impl Driver {
     fn checkpoint(&mut self, epoch: Epoch, capture: Capture, buffer: EpochBuffer) {
         let Some(work) = &mut self.work else { return };
         let (session, inner) = (work.session, self.inner.clone());
+        // The first pause of a session sets the counts back.
+        work.disk_bytes_before = if epoch == Epoch::FIRST { 0 } else { work.disk_bytes() };
         let snapshot = self.snapshots.at_end_of(epoch);
         let (passes, at_stop) = (work.passes_ahead(capture.tracker()), work.at_stop(&self.spec.hold, epoch, snapshot));
         let (blackout, guest, disks) = (self.spec.limits.blackout, self.spec.guest.clone(), self.spec.disks.clone());
@@ -136,6 +138,9 @@ impl Driver {
         }
         self.stats.paused(epoch, checkpoint.times.running);
         self.stats.stood_still(stood_still);
+        if self.work.as_ref().is_some_and(|work| work.session == session) {
+            self.tell(Event::Wrote { pages: u32::try_from(checkpoint.epoch.pages.copies()).unwrap_or(u32::MAX) });
+        }
         if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
             // A move is over before an alert would help.
             self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.is_moving));
