@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use ev_failpoint::Step;
+use ev_lab::{DiskKind, RepairKind};
 use ev_tests::{Load, Pool, Protected, System, TestLab, TinyGuest, TinyImage};
 
 use crate::firmware::ask;
@@ -19,19 +20,19 @@ const STEPS: [(Step, bool); 4] = [
     (Step::GrowthShown, true),
 ];
 
-fn grow(pool: Pool<'_>, host: &str, size_mib: u64) -> String {
+pub fn grow(pool: Pool<'_>, host: &str, size_mib: u64) -> String {
     pool.ok(host, &["disk-grow", "tiny", "0", "--size", &format!("{size_mib}M")])
 }
 
 /// The guest sees this size, and can use the disk's last MiB. The size is the seed of what it writes there.
-fn has_size(lab: &TestLab, size_mib: u64) {
+pub fn has_size(lab: &TestLab, size_mib: u64) {
     ask(lab, "the new size", |guest| match guest.call("size")?.join(" ") {
         size if size == format!("size {}", size_mib << 20) => guest.fill(size_mib - 1, 1, size_mib),
         other => Err(std::io::Error::other(other).into()),
     });
 }
 
-fn has_last_mib(lab: &TestLab, size_mib: u64) {
+pub fn has_last_mib(lab: &TestLab, size_mib: u64) {
     ask(lab, "the last MiB of the grown disk", |guest| guest.check(size_mib - 1, 1, size_mib));
 }
 
@@ -146,4 +147,20 @@ fn either_host_dies_at_each_step_at_level_3() {
     let (system, load) = System::tiny_with_writes(&lab);
     let vm = Protected { lab: &lab, pool: system.pool, vm: system.vm };
     hosts_die_at_each_step(vm, load, || system.protected("h1").active_host());
+}
+
+#[test]
+fn a_disk_does_not_grow_while_its_guest_depends_on_the_other_hosts_replica() {
+    let lab = TestLab::up(2, 1);
+    let (vm, load) = Protected::tiny(&lab);
+    let active = vm.in_sync("h1").active.expect("it runs");
+    lab.fail_disk(&active, DiskKind::Storage).expect("it fails");
+    load.wait_for_more(100, LIMIT);
+    let refused = vm.pool.ev("h1", &["disk-grow", "tiny", "0", "--size", "300M"]).expect_err("it is refused");
+    assert!(refused.message.contains("uses the other host's replica"), "{refused}");
+    lab.repair_disk(&active, DiskKind::Storage, RepairKind::Same).expect("it works again");
+    vm.in_sync("h1");
+    grow(vm.pool, "h1", 300);
+    has_size(&lab, 300);
+    vm.assert_nothing_lost(load);
 }

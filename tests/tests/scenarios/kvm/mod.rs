@@ -1,6 +1,7 @@
 //! Scenarios whose guests run under KVM. Only `cargo xtask test --kvm` runs them, and each one fails under emulation.
 
 mod database;
+mod devices;
 mod hosts;
 mod raising;
 mod slow_disks;
