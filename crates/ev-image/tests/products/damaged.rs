@@ -68,3 +68,34 @@ fn a_file_that_is_shorter_than_declared_is_refused_unless_its_format_shows_that_
     let made = shop.import_ovf(&ovf(&[("a.vmdk", r#"a.vmdk" ovf:size="4194304"#)]));
     assert!(made.disks == ["a"] && made.has_note("instead of the declared 4194304"), "{made:?}");
 }
+
+#[test]
+fn a_sparse_vmdk_that_ends_within_its_last_block_is_refused() {
+    let shop = Shop::new();
+    shop.sh("qemu-img convert -O vmdk a.raw one.vmdk");
+    shop.sh("qemu-img convert -O vmdk -o subformat=twoGbMaxExtentSparse a.raw split.vmdk");
+    for (name, data) in [("one.vmdk", "one.vmdk"), ("split.vmdk", "split-s001.vmdk")] {
+        assert_eq!(shop.import(name).disks, ["a"], "{name}");
+        shop.sh(&format!("truncate -s -4096 {data}")).refuses(name, "its end is missing");
+    }
+}
+
+#[test]
+fn a_vm_whose_vmdk_has_lost_its_header_is_refused() {
+    let shop = Shop::new();
+    shop.write("vm.ovf", ovf(&[])).sh("dd if=/dev/zero of=a.vmdk count=1 conv=notrunc; tar czf vm.tgz vm.ovf a.vmdk");
+    // Only the host sees the disk of a compressed archive.
+    for name in ["vm.ovf", "vm.tgz"] {
+        shop.refuses(name, "does not begin like a .vmdk file");
+    }
+}
+
+#[test]
+fn an_archive_with_a_second_disk_that_is_unreadable_is_refused() {
+    let shop = Shop::new();
+    shop.sh("head -c 1M /dev/zero > c.vhdx; head -c 70001 b.raw > cut.raw; qemu-img convert -O qed b.raw b.qed");
+    shop.write("secret", b"LUKS\xba\xbe").sh("truncate -s 1M secret");
+    for second in ["c.vhdx", "cut.raw", "b.qed", "secret"] {
+        shop.sh(&format!("tar cf two.tar a.vmdk {second}")).refuses("two.tar", "nor exactly one disk");
+    }
+}

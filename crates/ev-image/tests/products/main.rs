@@ -3,6 +3,7 @@
 mod damaged;
 mod descriptors;
 mod packing;
+mod snapshots;
 mod vmware;
 mod xenserver;
 

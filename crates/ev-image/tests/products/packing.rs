@@ -71,3 +71,8 @@ fn a_disk_that_unpacks_to_far_more_than_it_declares_is_refused() {
     shop.write("vm.ovf", ovf(&[("a.vmdk", "a.zst")]))
         .refuses("vm.ovf", "\"a.zst\" is refused: it unpacks to more than 72 MiB");
 }
+
+#[test]
+fn an_image_that_pzstd_has_compressed_is_unpacked() {
+    assert_eq!(Shop::new().sh("pzstd -q -p 1 a.raw").import("a.raw.zst").disks, ["a"]);
+}

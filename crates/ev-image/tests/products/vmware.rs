@@ -95,3 +95,13 @@ fn a_vm_with_snapshots_or_without_its_disks_is_refused() {
     shop.write("till.vmdk", changes).refuses("till.vmx", "delete the VM's snapshots");
     shop.sh("rm till.vmdk").refuses("till.vmx", "\"till.vmdk\", but this file is missing");
 }
+
+#[test]
+fn a_descriptor_is_recognised_if_its_first_sector_ends_within_a_character() {
+    let shop = esxi();
+    // Each letter has two bytes, so the sector ends within a letter in one of the two cases.
+    for space in ["", " "] {
+        let lines = format!("#{space}{}\nRW 8192 VMFS \"till-flat.vmdk\"", "касса".repeat(60));
+        assert_eq!(shop.write("till.vmdk", descriptor(&lines)).import("till.vmx").disks, ["a", "b"]);
+    }
+}

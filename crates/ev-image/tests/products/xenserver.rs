@@ -1,6 +1,6 @@
 //! XVA files of XenServer.
 
-use ev_types::vm::{Firmware, GuestSystem};
+use ev_types::vm::{DiskBus, Firmware, GuestSystem};
 
 use crate::{MIB, Shop, content};
 
@@ -81,4 +81,24 @@ fn an_xva_file_with_a_wrong_or_missing_block_is_refused() {
         exported().sh(damage).sh(PACK).refuses("vm.xva", words);
     }
     exported().sh(PACK).sh("truncate -s 3M vm.xva").refuses("vm.xva", "its end is missing");
+}
+
+#[test]
+fn xen_disks_of_an_unknown_system_get_a_note_and_no_fixed_controller() {
+    let shop = exported();
+    for (template, bus) in [("Other install media", None), ("Debian Bookworm 12", Some(DiskBus::Virtio))] {
+        shop.write("ova.xml", description().replace("Windows Server 2008 R2 (64-bit)", template));
+        let made = shop.sh(PACK).import("vm.xva");
+        assert_eq!(made.description.as_ref().unwrap().extras.disk_bus, bus, "{template}");
+        assert_eq!(made.has_note("Linux gets virtio disks, and Windows gets SATA disks"), bus.is_none(), "{made:?}");
+    }
+}
+
+#[test]
+fn a_pci_device_of_the_xen_host_is_named_in_a_note() {
+    let shop = exported();
+    let template = "<member><name>base_template_name";
+    let device = format!("<member><name>pci</name><value>0/0000:03:00.0</value></member>{template}");
+    let made = shop.write("ova.xml", description().replace(template, &device)).sh(PACK).import("vm.xva");
+    assert!(made.has_note("PCI device of the host"), "{made:?}");
 }
