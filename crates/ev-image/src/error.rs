@@ -65,6 +65,11 @@ pub enum Refusal {
          merges them into the disk, and copy the files again"
     )]
     OnlyChanges,
+    #[error(
+        "its disk has a snapshot or checkpoint, and the file {newer:?} has the newer data; delete the VM's snapshots \
+         in its product, and copy the files again. To import the older data, move the disk into an empty folder"
+    )]
+    Outdated { newer: String },
     #[error("it is only one part of a disk; import the small .vmdk file that names all parts, from the same folder")]
     PartOfDisk,
     #[error("it has only the settings of a VM of {product}; import the VM's disks (its {disks})")]

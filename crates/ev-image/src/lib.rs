@@ -34,6 +34,7 @@ mod pack;
 mod preview;
 mod qcow2;
 pub mod room;
+mod snapshots;
 mod source;
 mod tar_list;
 mod text;

@@ -10,7 +10,7 @@ use crate::files::{self, Files};
 use crate::kind::{self, Looks};
 use crate::pack::PackedFiles;
 use crate::text::{self, has_ending};
-use crate::{HEAD_BYTES, ImageError, Ova, Source, disk, header, import, xva};
+use crate::{HEAD_BYTES, ImageError, Ova, Source, disk, header, import, snapshots, xva};
 
 /// What an import of a file or folder would bring.
 #[derive(Debug)]
@@ -56,6 +56,10 @@ impl Preview {
             Looks::Compressed(program) => found_compressed(&source, program)?,
             other => {
                 other.format().map_err(|reason| source.refuse(reason))?;
+                // A user can have the right to read a file, but not to list its folder.
+                if let Ok(files) = beside(path, &name) {
+                    snapshots::check(&files, &name)?;
+                }
                 Found::Disk { size_bytes: image_bytes(&source)? }
             }
         };
@@ -67,6 +71,7 @@ impl Preview {
         let packed = match &contents {
             Contents::Machine(ova) => Some(PackedFiles::of_machine(ova)?),
             Contents::Disk(files, name) => {
+                snapshots::check(files, name)?;
                 Some(PackedFiles::of(files, files.of_disk(name)?.into_iter().map(|name| (name, name)))?)
             }
             Contents::Xva(_) => None,
