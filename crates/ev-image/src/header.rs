@@ -132,6 +132,7 @@ fn fault_of_vmdk(description: &str) -> Option<Refusal> {
     let faults = [
         (description.trim().is_empty(), Refusal::PartOfDisk),
         (vmdk::has_parent(description), Refusal::BackingFile),
+        (vmdk::is_snapshot_of_virtualbox(description), Refusal::OnlyChanges),
         (vmdk::is_encrypted(description), Refusal::EncryptedByVmware),
     ];
     faults.into_iter().find(|(is_there, _)| *is_there).map(|(_, fault)| fault)

@@ -52,13 +52,21 @@ pub(crate) fn has_parent(text: &str) -> bool {
     text::settings(text).any(|(key, value)| key == "parentcid" && !is_none(value))
 }
 
+/// VirtualBox names the parent only by this key, and leaves `parentCID` as in a complete disk.
+pub(crate) fn is_snapshot_of_virtualbox(text: &str) -> bool {
+    let is_set = |id: &str| id.chars().any(|digit| digit.is_ascii_hexdigit() && digit != '0');
+    // A VM can't write to the format of exports, so such a file is never a snapshot.
+    let is_export = text::settings(text).any(|(key, value)| key == "createtype" && value == "streamOptimized");
+    !is_export && text::settings(text).any(|(key, value)| key == "ddb.uuid.parent" && is_set(value))
+}
+
 pub(crate) fn is_encrypted(text: &str) -> bool {
     text::settings(text).any(|(key, _)| key.starts_with("encryption.key"))
 }
 
 /// The parts of the disk, in their order.
 pub(crate) fn extents(text: &str) -> Result<Vec<Extent>, Refusal> {
-    if has_parent(text) {
+    if has_parent(text) || is_snapshot_of_virtualbox(text) {
         return Err(Refusal::OnlyChanges);
     }
     if is_encrypted(text) {
