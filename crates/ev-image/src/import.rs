@@ -10,8 +10,9 @@ use serde_json::Value;
 use crate::confined::{self, FileAccess};
 use crate::kind::{self, Looks};
 use crate::room::Room;
+use crate::source::Opened;
 use crate::tool::{self, Job, Lent};
-use crate::{DISK_BYTES_MAX, Format, ImageError, ImageTool, Refusal, Source, header, qcow2};
+use crate::{DISK_BYTES_MAX, Format, ImageError, ImageTool, Refusal, Source, header, qcow2, vmdk};
 
 /// The exit code of `qemu-img check` for an image that only has unused clusters. They waste space, but the data is
 /// correct.
@@ -99,7 +100,7 @@ impl ImageTool {
         let arguments = vec!["check".into(), "--output=json".into(), image.name(info.format)];
         let run = Job { tool: self, arguments, files: &[image] }.work(info.virtual_bytes).await?;
         if run.status.success() || run.status.code() == Some(CHECK_LEAKS_ONLY) {
-            return if info.format == Format::Qcow2 { check_qcow2_end(source).await } else { Ok(()) };
+            return check_end(source, info.format).await;
         }
         let answer: Value = serde_json::from_str(&run.output).unwrap_or_default();
         let errors = tool::number(&answer, "corruptions").unwrap_or_default()
@@ -137,9 +138,18 @@ impl ImageTool {
     }
 }
 
-async fn check_qcow2_end(source: &Source) -> Result<(), ImageError> {
+/// Finds a missing end that `qemu-img check` overlooks.
+fn lacks_end(image: &Opened, format: Format) -> std::io::Result<bool> {
+    match format {
+        Format::Qcow2 => qcow2::is_cut_off(image),
+        Format::Vmdk => vmdk::is_cut_off(image),
+        Format::Raw | Format::Vhd | Format::Vhdx | Format::Vdi => Ok(false),
+    }
+}
+
+async fn check_end(source: &Source, format: Format) -> Result<(), ImageError> {
     let image = source.open()?;
-    let looked = tokio::task::spawn_blocking(move || qcow2::is_cut_off(&image)).await;
+    let looked = tokio::task::spawn_blocking(move || lacks_end(&image, format)).await;
     let is_cut_off = looked.map_err(std::io::Error::other).flatten().map_err(|error| source.unreadable(error))?;
     if is_cut_off { Err(source.refuse(Refusal::Truncated)) } else { Ok(()) }
 }
@@ -150,7 +160,7 @@ pub fn check_headers(source: &Source, named: Option<Format>) -> Result<Format, I
     let image = source.open()?;
     let unreadable = |error| source.unreadable(error);
     let format = header::format_of_whole(&image, named).map_err(unreadable)?.map_err(|reason| source.refuse(reason))?;
-    let is_cut_off = format == Format::Qcow2 && qcow2::is_cut_off(&image).map_err(unreadable)?;
+    let is_cut_off = lacks_end(&image, format).map_err(unreadable)?;
     if is_cut_off { Err(source.refuse(Refusal::Truncated)) } else { Ok(format) }
 }
 
