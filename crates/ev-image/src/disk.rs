@@ -87,10 +87,11 @@ impl ImageTool {
         (scratch, bytes_max): (&Path, u64),
         progress: Progress<'_>,
     ) -> Result<Disk, ImageError> {
-        if let [name] = pieces
-            && let Some(extents) = files.extents(name)?
-        {
-            return of_extents(files, name, &extents);
+        if let [name] = pieces {
+            files.check_disk_name(name)?;
+            if let Some(extents) = files.extents(name)? {
+                return of_extents(files, name, &extents);
+            }
         }
         let sources = pieces.iter().map(|name| files.source(name).cloned()).collect::<Result<_, _>>()?;
         self.whole_disk(self.unpack(sources, scratch, bytes_max, progress).await?, None).await

@@ -117,6 +117,12 @@ impl Files {
         Ok(kind::looks(&self.source(name)?.head(HEAD_BYTES)?))
     }
 
+    /// Refuses a disk that lacks the header of the format in its name. Otherwise it would be copied as a raw disk.
+    pub(crate) fn check_disk_name(&self, name: &str) -> Result<(), ImageError> {
+        let head = self.source(name)?.head(HEAD_BYTES)?;
+        kind::looks_with_name(&head, name).map(drop).map_err(|reason| self.refuse(reason))
+    }
+
     /// Reads a text file.
     pub(crate) fn text(&self, name: &str) -> Result<String, ImageError> {
         // UTF-16 needs two bytes for each one.

@@ -105,6 +105,7 @@ fn found_in(contents: &Contents) -> Result<Found, ImageError> {
 }
 
 fn disk_bytes(files: &Files, name: &str) -> Result<u64, ImageError> {
+    files.check_disk_name(name)?;
     match files.extents(name)? {
         Some(extents) => Ok(disk::of_extents(files, name, &extents)?.bytes),
         None if matches!(files.looks(name)?, Looks::Compressed(_)) => Ok(0),
