@@ -177,10 +177,14 @@ impl Files {
 
     /// The only disk among files without a description, as in the archive of a cloud image.
     pub(crate) fn only_disk(&self) -> Result<&str, ImageError> {
+        const RAW_ENDINGS: [&str; 3] = [".raw", ".vhd", "-flat.vmdk"];
         let (mut disks, mut parts) = (Vec::new(), Vec::new());
         for name in self.names() {
             let bytes = self.source(name)?.open()?.part.length;
             match kind::looks_with_name(&self.source(name)?.head(HEAD_BYTES)?, name) {
+                // A damaged or unsupported disk is counted too. Otherwise the import would leave it out silently.
+                Ok(Looks::Other("LUKS" | "QED" | "Parallels")) | Err(Refusal::NotAsNamed { .. }) => disks.push(name),
+                Ok(Looks::Disk(_)) if RAW_ENDINGS.iter().any(|ending| has_ending(name, ending)) => disks.push(name),
                 Ok(Looks::Disk(crate::Format::Raw)) if !bytes.is_multiple_of(512) || bytes == 0 => {}
                 Ok(Looks::Disk(_) | Looks::Compressed(_) | Looks::Changes) => disks.push(name),
                 Ok(Looks::DescriptionOnly) => {
