@@ -107,7 +107,9 @@ fn is_tar_header(head: &[u8]) -> bool {
 
 fn of_text(head: &[u8]) -> Option<Looks> {
     const OF_PROXMOX: [&str; 7] = ["boot: ", "bootdisk: ", "cores: ", "memory: ", "net0: ", "ostype: ", "smbios1: "];
-    let text = text::decode(head);
+    // The head can end within a character. The text would then be read in another encoding, with control characters.
+    let cut = std::str::from_utf8(head).err().filter(|error| error.error_len().is_none());
+    let text = text::decode(&head[..cut.map_or(head.len(), |error| error.valid_up_to())]);
     let text = text.trim_start();
     if text.contains(|character: char| character.is_control() && !character.is_whitespace()) {
         return None;
