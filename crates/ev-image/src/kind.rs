@@ -17,7 +17,7 @@ const PROXMOX: Looks = Looks::Settings { product: "Proxmox", disks: "qcow2 or ra
 const LIBVIRT: Looks = Looks::Settings { product: "libvirt", disks: "qcow2 or raw files" };
 
 /// The bytes by which each format is recognised, with their offset.
-const KINDS: [(Looks, usize, &[u8]); 25] = [
+const KINDS: [(Looks, usize, &[u8]); 26] = [
     (Looks::Disk(Format::Qcow2), 0, QCOW_MAGIC),
     (Looks::Disk(Format::Vmdk), 0, VMDK_MAGIC),
     (Looks::Disk(Format::Vhd), 0, VHD_MAGIC),
@@ -27,6 +27,8 @@ const KINDS: [(Looks, usize, &[u8]); 25] = [
     (Looks::Compressed("gzip"), 0, &[0x1f, 0x8b]),
     (Looks::Compressed("xz"), 0, b"\xfd7zXZ\0"),
     (Looks::Compressed("zstd"), 0, &[0x28, 0xb5, 0x2f, 0xfd]),
+    // `pzstd` begins a file with a skippable frame.
+    (Looks::Compressed("zstd"), 0, &[0x50, 0x2a, 0x4d, 0x18]),
     (Looks::Compressed("bzip2"), 0, b"BZh"),
     (Looks::Changes, 0, b"COWD"),
     (Looks::Changes, 0, b"\xbe\xba\xfe\xca\0\0\0\0"),
