@@ -137,6 +137,9 @@ pub(crate) fn describe(text: &str) -> Result<Description, XvaError> {
     if !objects.devices("VGPU", id, "").is_empty() {
         notes.device("graphics card of the host");
     }
+    if vm.text(&["other_config", "pci"]).is_some() {
+        notes.device("PCI device of the host");
+    }
     if vm.text(&["power_state"]) == Some("Suspended") {
         notes.suspended();
     }
