@@ -66,6 +66,13 @@ impl Preview {
         Ok(Self { packed: None, found })
     }
 
+    /// A note for each file beside a disk that has settings of VirtualBox, libvirt, Proxmox or Hyper-V. `path` is the
+    /// path that [`Self::of`] was given.
+    #[must_use]
+    pub fn unread_settings(&self, _path: &Path) -> Vec<String> {
+        Vec::new()
+    }
+
     fn of_files(contents: Contents) -> Result<Self, ImageError> {
         let found = found_in(&contents)?;
         let packed = match &contents {

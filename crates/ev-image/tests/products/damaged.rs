@@ -99,3 +99,71 @@ fn an_archive_with_a_second_disk_that_is_unreadable_is_refused() {
         shop.sh(&format!("tar cf two.tar a.vmdk {second}")).refuses("two.tar", "nor exactly one disk");
     }
 }
+
+#[test]
+fn lz4_and_rar_files_are_not_taken_for_raw_disks() {
+    let shop = Shop::new();
+    let files: [(&str, &[u8], &str); 4] = [
+        ("new.lz4", b"\x04\x22\x4d\x18", "lz4 file"),
+        ("old.lz4", b"\x02\x21\x4c\x18", "lz4 file"),
+        ("new.rar", b"Rar!\x1a\x07\x01\0", "RAR file"),
+        ("old.rar", b"Rar!\x1a\x07\0", "RAR file"),
+    ];
+    for (name, beginning, words) in files {
+        shop.write(name, beginning).sh(&format!("truncate -s 1M {name}")).refuses(name, words);
+    }
+    shop.sh("tar cf two.tar a.vmdk new.lz4").refuses("two.tar", "nor exactly one disk");
+}
+
+fn vhdx(shop: &Shop) -> Vec<u8> {
+    std::fs::read(shop.sh("qemu-img convert -O vhdx a.raw a.vhdx").path("a.vhdx")).unwrap()
+}
+
+/// Writes the CRC-32C of a header or log entry of a VHDX.
+fn set_checksum(block: &mut [u8]) {
+    block[4..8].fill(0);
+    let mut sum = u32::MAX;
+    for byte in block.iter() {
+        sum ^= u32::from(*byte);
+        for _ in 0..8 {
+            sum = (sum >> 1) ^ (0x82f6_3b78 * (sum & 1));
+        }
+    }
+    block[4..8].copy_from_slice(&(!sum).to_le_bytes());
+}
+
+#[test]
+fn a_vhdx_is_refused_until_its_log_is_replayed() {
+    const LOG_GUID: [u8; 16] = [7; 16];
+    let shop = Shop::new();
+    let mut bytes = vhdx(&shop);
+    for at in [64_usize << 10, 128 << 10] {
+        let header = &mut bytes[at..at + 4096];
+        header[48..64].copy_from_slice(&LOG_GUID);
+        set_checksum(header);
+    }
+    assert_eq!(shop.write("a.vhdx", &bytes).import("a.vhdx").disks, ["a"], "the log has no entries");
+    // A log entry has a mark, its length, a sequence number, and the GUID of its log.
+    let entry = &mut bytes[MIB..MIB + 4096];
+    entry.fill(0);
+    entry[..4].copy_from_slice(b"loge");
+    entry[8..12].copy_from_slice(&4096_u32.to_le_bytes());
+    entry[16] = 1;
+    entry[32..48].copy_from_slice(&LOG_GUID);
+    set_checksum(entry);
+    shop.write("a.vhdx", bytes).refuses("a.vhdx", "was not closed properly");
+    assert_eq!(shop.sh("qemu-img check -r all a.vhdx").import("a.vhdx").disks, ["a"]);
+}
+
+#[test]
+fn a_vhdx_is_refused_if_its_logical_sectors_have_4_kib() {
+    let shop = Shop::new();
+    let mut bytes = vhdx(&shop);
+    // The size of a logical sector comes first, then the size of a physical sector.
+    let sizes = 512_u32.to_le_bytes().repeat(2);
+    let at = bytes.windows(sizes.len()).position(|window| window == sizes).unwrap();
+    bytes[at + 4..at + 8].copy_from_slice(&4096_u32.to_le_bytes());
+    assert_eq!(shop.write("a.vhdx", &bytes).import("a.vhdx").disks, ["a"]);
+    bytes[at..at + 4].copy_from_slice(&4096_u32.to_le_bytes());
+    shop.write("a.vhdx", bytes).refuses("a.vhdx", "logical sectors of 4 KiB");
+}

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use ev_image::Preview;
+
 use crate::{Shop, ovf};
 
 #[test]
@@ -75,4 +77,43 @@ fn a_disk_that_unpacks_to_far_more_than_it_declares_is_refused() {
 #[test]
 fn an_image_that_pzstd_has_compressed_is_unpacked() {
     assert_eq!(Shop::new().sh("pzstd -q -p 1 a.raw").import("a.raw.zst").disks, ["a"]);
+}
+
+#[test]
+fn a_note_names_the_unread_settings_beside_a_disk() {
+    let shop = Shop::new();
+    let notes = |name: &str| Preview::of(&shop.path(name)).unwrap().unread_settings(&shop.path(name));
+    shop.sh("mkdir vm; cp a.raw vm");
+    assert!(notes("vm").is_empty());
+    for (settings, text) in [
+        ("till.vbox", r#"<VirtualBox><HardDisk location="a.raw"/></VirtualBox>"#),
+        ("till.xml", "<domain type='kvm'><source file='/images/a.raw'/></domain>"),
+        ("100.conf", "cores: 2\nscsi0: local:100/a.raw,size=4M\n"),
+    ] {
+        shop.write(&format!("vm/{settings}"), text).sh("tar cf vm.tar vm");
+        for name in ["vm", "vm/a.raw", "vm.tar"] {
+            assert!(notes(name).concat().contains(settings), "{settings} beside {name}");
+        }
+        shop.sh("cp b.raw vm");
+        assert!(notes("vm/b.raw").is_empty(), "{settings} does not name this disk");
+        shop.sh(&format!("rm vm/b.raw vm/{settings}"));
+    }
+}
+
+#[test]
+fn a_gzip_file_with_a_damaged_later_header_is_refused() {
+    let shop = Shop::new();
+    shop.sh("head -c 2M a.raw | gzip > first; tail -c 2M a.raw | gzip > second");
+    assert_eq!(shop.sh("cat first second > whole.gz").import("whole.gz").disks, ["a"]);
+    shop.sh("printf X | dd of=second conv=notrunc; cat first second > damaged.gz");
+    shop.refuses("damaged.gz", "only its first part");
+}
+
+#[test]
+fn zeroes_or_a_signature_of_openwrt_can_follow_gzip_data() {
+    let shop = Shop::new();
+    shop.write("zeroes", [0_u8; 512]).write("signature", b"signedFWx0\x01\x02\x03\x04\0\0\0\0\0\0\0\x16");
+    for end in ["zeroes", "signature"] {
+        assert_eq!(shop.sh(&format!("gzip < a.raw | cat - {end} > a.gz")).import("a.gz").disks, ["a"], "{end}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use ev_types::vm::{Firmware, GuestSystem};
 
-use crate::{Shop, as_editors_save};
+use crate::{Shop, as_editors_save, ovf};
 
 const VMX: &str = r#".encoding = "UTF-8"
 memSize = "2048"
@@ -104,4 +104,14 @@ fn a_descriptor_is_recognised_if_its_first_sector_ends_within_a_character() {
         let lines = format!("#{space}{}\nRW 8192 VMFS \"till-flat.vmdk\"", "касса".repeat(60));
         assert_eq!(shop.write("till.vmdk", descriptor(&lines)).import("till.vmx").disks, ["a", "b"]);
     }
+}
+
+#[test]
+fn an_ovf_file_is_not_silently_preferred_to_a_vmx_file() {
+    let shop = esxi();
+    assert!(shop.write("old.ovf", ovf(&[])).refuses("", "older export").contains("till.vmx"));
+    assert_eq!(shop.import("till.vmx").disks, ["a", "b"]);
+    assert_eq!(shop.import("old.ovf").disks, ["a"]);
+    let made = shop.sh("tar cf both.ova old.ovf till.vmx a.vmdk").import("both.ova");
+    assert!(made.disks == ["a"] && made.has_note("till.vmx was not read"), "{made:?}");
 }

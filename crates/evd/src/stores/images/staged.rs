@@ -69,3 +69,29 @@ impl Drop for Staged {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use ev_image::ImageTool;
+
+    use super::*;
+    use crate::stores::files::taken_bytes;
+
+    #[test]
+    fn the_zeroes_of_an_upload_take_no_room() {
+        let folder = tempfile::tempdir().unwrap();
+        let images = Images::open(folder.path().join("staging"), ImageTool::installed(70_000));
+        let id = Uuid::from_u128(1);
+        let path = images.uploaded(id);
+        let mut staged = Staged::begin(images, id, "alpha").unwrap();
+        let mut disk = vec![0_u8; 8 << 20];
+        disk[5000..90_000].fill(7);
+        disk[3 << 20] = 9;
+        // The network delivers pieces of any length.
+        for piece in disk.chunks(70_001) {
+            Sink::write(&mut staged, piece).unwrap();
+        }
+        assert!(std::fs::read(&path).unwrap() == disk, "the file must have all bytes, also the zeroes at its end");
+        assert!(taken_bytes(&path.metadata().unwrap()) < (1 << 20));
+    }
+}
