@@ -50,16 +50,7 @@ impl Output {
         if offset > room.total_bytes {
             return Err(ImageError::LargerThanStorage { disk_bytes: offset, room });
         }
-        let has_data: Vec<bool> = bytes.chunks(ZEROES.len()).map(|block| *block != ZEROES[..block.len()]).collect();
-        let (mut offset, mut rest) = (offset, bytes);
-        for run in has_data.chunk_by(|one, next| one == next) {
-            let (blocks, later) = rest.split_at(rest.len().min(run.len() * ZEROES.len()));
-            if run[0] {
-                self.file.write_all_at(blocks, offset).map_err(|error| self.failed(error))?;
-            }
-            (offset, rest) = (offset + length(blocks), later);
-        }
-        Ok(())
+        write_sparsely(&self.file, offset, bytes).map_err(|error| self.failed(error))
     }
 
     /// Writes all that `reader` has. `about` is the file that a refusal names.
@@ -78,6 +69,24 @@ impl Output {
             offset += length(&buffer);
         }
     }
+}
+
+/// Writes `bytes` into a part of `file` that has no data yet, and skips blocks of zeroes. If the file ends with zeroes,
+/// the caller must set its length.
+///
+/// # Errors
+/// The file can't be written.
+pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> {
+    let has_data: Vec<bool> = bytes.chunks(ZEROES.len()).map(|block| *block != ZEROES[..block.len()]).collect();
+    let (mut offset, mut rest) = (offset, bytes);
+    for run in has_data.chunk_by(|one, next| one == next) {
+        let (blocks, later) = rest.split_at(rest.len().min(run.len() * ZEROES.len()));
+        if run[0] {
+            file.write_all_at(blocks, offset)?;
+        }
+        (offset, rest) = (offset + length(blocks), later);
+    }
+    Ok(())
 }
 
 pub(crate) fn length(bytes: &[u8]) -> u64 {

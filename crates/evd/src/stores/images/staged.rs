@@ -1,10 +1,10 @@
 //! Writes an uploaded disk image into its folder, and refuses it as soon as its first bytes show a wrong kind.
 
 use std::fs::File;
-use std::io::Write;
+use std::io;
 
 use ev_api::ApiError;
-use ev_image::{HEAD_BYTES, check_beginning};
+use ev_image::{HEAD_BYTES, check_beginning, write_sparsely};
 use uuid::Uuid;
 
 use super::{Images, disk_fault, refused_for};
@@ -15,6 +15,7 @@ pub struct Staged {
     id: Uuid,
     images: Images,
     file: File,
+    written_bytes: u64,
     room: UploadRoom,
     /// Of the whole file, if the sender says it.
     length_bytes: Option<u64>,
@@ -27,13 +28,34 @@ impl Staged {
     /// `host` is this host's name, for messages.
     pub fn begin(images: Images, id: Uuid, host: &str) -> Result<Self, ApiError> {
         let (room, head) = (UploadRoom::on(host), Some(Vec::new()));
-        Ok(Self { id, file: images.begin(id)?, images, room, length_bytes: None, head, is_whole: false })
+        Ok(Self {
+            id,
+            file: images.begin(id)?,
+            written_bytes: 0,
+            images,
+            room,
+            length_bytes: None,
+            head,
+            is_whole: false,
+        })
     }
 
     /// The image is whole: its conversion begins.
     pub fn convert(mut self) {
         self.is_whole = true;
         self.images.convert(self.id);
+    }
+
+    /// Zeroes become holes. `qemu-img measure` counts written zeroes as data, so the conversion would ask for too much
+    /// room.
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let end = self.written_bytes + u64::try_from(bytes.len()).map_err(io::Error::other)?;
+        write_sparsely(&self.file, self.written_bytes, bytes)?;
+        if bytes.ends_with(&[0]) {
+            self.file.set_len(end)?;
+        }
+        self.written_bytes = end;
+        Ok(())
     }
 
     fn check_head(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
@@ -58,7 +80,7 @@ impl Sink for Staged {
     fn write(&mut self, bytes: &[u8]) -> Result<(), ApiError> {
         self.check_head(bytes)?;
         self.room.take(&self.file, bytes.len())?;
-        self.file.write_all(bytes).map_err(|error| disk_fault(self.images.folder(), &error))
+        self.append(bytes).map_err(|error| disk_fault(self.images.folder(), &error))
     }
 }
 
