@@ -101,7 +101,15 @@ impl Contents {
 
     pub(crate) fn of(files: Files) -> Result<Self, ImageError> {
         match files.description_name()?.map(str::to_owned) {
-            Some(name) => Ova::of(files, name).map(Box::new).map(Self::Machine),
+            Some(name) => {
+                let mut ova = Ova::of(files, name)?;
+                // A user can't choose a file within an archive, so the archive is not refused.
+                if let Some((ovf, vmx)) = ova.files.ovf_and_vmx() {
+                    let note = format!("the file {vmx} was not read: the VM comes from {ovf}, which can be older");
+                    ova.description.notes.push(note);
+                }
+                Ok(Self::Machine(Box::new(ova)))
+            }
             None => files.only_disk().map(str::to_owned).map(|name| Self::Disk(files, name)),
         }
     }

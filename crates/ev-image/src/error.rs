@@ -70,6 +70,8 @@ pub enum Refusal {
          in its product, and copy the files again. To import the older data, move the disk into an empty folder"
     )]
     Outdated { newer: String },
+    #[error("it has both {ovf:?} and {vmx:?}, and the OVF file can be an older export; import one of these two files")]
+    OvfAndVmx { ovf: String, vmx: String },
     #[error("it is only one part of a disk; import the small .vmdk file that names all parts, from the same folder")]
     PartOfDisk,
     #[error("it has only the settings of a VM of {product}; import the VM's disks (its {disks})")]

@@ -175,6 +175,12 @@ impl Files {
         Ok(None)
     }
 
+    /// The names of an OVF file and a `.vmx` file for a message, if there are both.
+    pub(crate) fn ovf_and_vmx(&self) -> Option<(String, String)> {
+        let first = |ending: &str| self.names().find(|name| has_ending(name, ending)).map(shown);
+        first(".ovf").zip(first(".vmx"))
+    }
+
     /// The only disk among files without a description, as in the archive of a cloud image.
     pub(crate) fn only_disk(&self) -> Result<&str, ImageError> {
         const RAW_ENDINGS: [&str; 3] = [".raw", ".vhd", "-flat.vmdk"];

@@ -10,7 +10,7 @@ use crate::files::{self, Files};
 use crate::kind::{self, Looks};
 use crate::pack::PackedFiles;
 use crate::text::{self, has_ending};
-use crate::{HEAD_BYTES, ImageError, Ova, Source, disk, header, import, snapshots, xva};
+use crate::{HEAD_BYTES, ImageError, Ova, Refusal, Source, disk, header, import, snapshots, xva};
 
 /// What an import of a file or folder would bring.
 #[derive(Debug)]
@@ -42,7 +42,11 @@ impl Preview {
     /// It can't be read, or would be refused.
     pub fn of(path: &Path) -> Result<Self, ImageError> {
         if path.is_dir() {
-            return Self::of_files(Contents::of(Files::of_folder(path, path)?)?);
+            let files = Files::of_folder(path, path)?;
+            if let Some((ovf, vmx)) = files.ovf_and_vmx() {
+                return Err(files.refuse(Refusal::OvfAndVmx { ovf, vmx }));
+            }
+            return Self::of_files(Contents::of(files)?);
         }
         let source = Source::from(path);
         let name = text::decode(path.file_name().unwrap_or_default().as_encoded_bytes());
