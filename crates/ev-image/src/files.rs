@@ -181,6 +181,15 @@ impl Files {
         first(".ovf").zip(first(".vmx"))
     }
 
+    /// The files with settings of a VM that an import does not read.
+    pub(crate) fn settings(&self) -> impl Iterator<Item = &str> {
+        const ENDINGS: [&str; 4] = [".vbox", ".xml", ".conf", ".vmcx"];
+        self.names().filter(|name| ENDINGS.iter().any(|ending| has_ending(name, ending))).filter(move |name| {
+            let head = self.source(name).and_then(|source| source.head(HEAD_BYTES)).unwrap_or_default();
+            matches!(kind::looks_with_name(&head, name), Ok(Looks::Settings { .. }))
+        })
+    }
+
     /// The only disk among files without a description, as in the archive of a cloud image.
     pub(crate) fn only_disk(&self) -> Result<&str, ImageError> {
         const RAW_ENDINGS: [&str; 3] = [".raw", ".vhd", "-flat.vmdk"];

@@ -73,8 +73,18 @@ impl Preview {
     /// A note for each file beside a disk that has settings of VirtualBox, libvirt, Proxmox or Hyper-V. `path` is the
     /// path that [`Self::of`] was given.
     #[must_use]
-    pub fn unread_settings(&self, _path: &Path) -> Vec<String> {
-        Vec::new()
+    pub fn unread_settings(&self, path: &Path) -> Vec<String> {
+        if !matches!(self.found, Found::Disk { .. }) {
+            return Vec::new();
+        }
+        let note = |name: &String| {
+            format!(
+                "the settings in the file {name} were not read: compare them with the VM's firmware, processors, \
+                 memory, disks and networks"
+            )
+        };
+        // A user can have the right to read a file, but not to list its folder.
+        settings_beside(path).unwrap_or_default().iter().map(note).collect()
     }
 
     fn of_files(contents: Contents) -> Result<Self, ImageError> {
@@ -97,6 +107,22 @@ pub(crate) fn beside(path: &Path, name: &str) -> Result<Files, ImageError> {
     let mut files = Files::of_folder(folder, path)?;
     files.entries.insert(name.to_owned(), path.into());
     Ok(files)
+}
+
+/// The names of the files with settings, for a message. `path` is a disk, or a folder or archive with one disk.
+fn settings_beside(path: &Path) -> Result<Vec<String>, ImageError> {
+    if path.is_dir() {
+        return Ok(Files::of_folder(path, path)?.settings().map(text::shown).collect());
+    }
+    if crate::is_archive(path)? {
+        let Contents::Disk(files, _) = Contents::of_archive(path)? else { return Ok(Vec::new()) };
+        return Ok(files.settings().map(text::shown).collect());
+    }
+    let disk = text::decode(path.file_name().unwrap_or_default().as_encoded_bytes());
+    let files = beside(path, &disk)?;
+    // The folder can also have the settings of other VMs.
+    let own = files.settings().filter(|name| files.text(name).is_ok_and(|text| text.contains(disk.as_str())));
+    Ok(own.map(text::shown).collect())
 }
 
 fn found_in(contents: &Contents) -> Result<Found, ImageError> {

@@ -1,5 +1,6 @@
 //! `vm-import`: makes a VM from disk images, or from one that was exported.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -29,14 +30,18 @@ struct Import {
     path: PathBuf,
     content: Content,
     found: Found,
+    /// Notes about settings that the import does not read.
+    notes: Vec<String>,
 }
 
 impl Import {
     /// Reads what the file describes, so that a wrong one is refused before it is sent.
     fn look(path: &Path) -> Result<Self, Failure> {
-        let Preview { packed, found } = Preview::of(path).map_err(|error| Failure::local(error.to_string()))?;
+        let preview = Preview::of(path).map_err(|error| Failure::local(error.to_string()))?;
+        let notes = preview.unread_settings(path);
+        let Preview { packed, found } = preview;
         let content = packed.map_or_else(|| Content::File(path.to_owned()), Content::Packed);
-        Ok(Self { path: path.to_owned(), content, found })
+        Ok(Self { path: path.to_owned(), content, found, notes })
     }
 
     /// What the host will probably make of the file.
@@ -66,10 +71,13 @@ impl Import {
 
 pub async fn import(client: &Client, format: Format, mut arguments: VmImportArgs) -> Result<(), Failure> {
     let imports = arguments.images.iter().map(|path| Import::look(path)).collect::<Result<Vec<_>, _>>()?;
+    // Several disks can belong to the same settings.
+    let notes: BTreeSet<String> = imports.iter().flat_map(|import| &import.notes).cloned().collect();
     let driver_cd = arguments.hardware.driver_cd.take();
     let Request { mut plan, .. } =
         request(client, format, &arguments, imports.iter().map(Import::expected).collect()).await?;
     if arguments.dry_run {
+        plan.notes.extend(notes);
         for import in imports.iter().filter(|import| import.found == Found::Unknown) {
             plan.notes.push(format!("what {} has is known only after a host has unpacked it", import.path.display()));
         }
@@ -84,7 +92,8 @@ pub async fn import(client: &Client, format: Format, mut arguments: VmImportArgs
         let (disk, vm) = upload_image(client, format, import, &home).await?;
         converted.push((disk, vm.map(|vm| *vm)));
     }
-    let Request { mut new, plan, level, seed } = request(client, format, &arguments, converted).await?;
+    let Request { mut new, mut plan, level, seed } = request(client, format, &arguments, converted).await?;
+    plan.notes.extend(notes);
     if let (Some(seed), Some(last)) = (seed, new.disks.last_mut()) {
         *last = upload_image(client, format, &Import::look(seed.path())?, &home).await?.0;
     }
