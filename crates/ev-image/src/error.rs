@@ -104,6 +104,11 @@ pub enum Refusal {
     UnpacksTooFar { bytes_max: u64 },
     #[error("it can't be unpacked ({said}); copy it again from its source")]
     NotUnpacked { said: String },
+    #[error(
+        "gzip can unpack only its first part, so data can be missing; copy it again from its source. If the file is \
+         undamaged, unpack it (gzip -d), and import the result"
+    )]
+    PartlyUnpacked,
     #[error("its file {name:?} is refused: {reason}")]
     OfFile { name: String, reason: Box<Refusal> },
     #[error(transparent)]

@@ -20,8 +20,12 @@ const BUFFER_BYTES: usize = 1 << 20;
 const ZEROES: [u8; 4096] = [0; 4096];
 /// How often progress is reported.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
-/// `gzip` ends with this code when it has unpacked all, and something else follows in the file.
+/// `gzip` ends with this code when unknown data follows the part that it has unpacked. That data can be a signature,
+/// or the rest of the disk behind a damaged header. Zeroes at the end cause no warning.
 const GZIP_WARNING: i32 = 2;
+/// OpenWrt appends a signature to its gzip files. The signature ends with a trailer that begins with this mark.
+const OPENWRT_MAGIC: &[u8] = b"FWx0";
+const OPENWRT_TRAILER_BYTES: u64 = 16;
 
 /// Is told how many bytes of a step are done, and how many it has.
 pub(crate) type Progress<'a> = &'a (dyn Fn(u64, u64) + Send + Sync);
@@ -91,6 +95,13 @@ pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> 
 
 pub(crate) fn length(bytes: &[u8]) -> u64 {
     u64::try_from(bytes.len()).unwrap_or(u64::MAX)
+}
+
+/// OpenWrt compresses an image as one gzip member, so such a file has no later header that could be damaged.
+fn is_of_openwrt(source: &Source) -> Result<bool, ImageError> {
+    let file = source.open()?;
+    let at = file.part.length.saturating_sub(OPENWRT_TRAILER_BYTES);
+    Ok(file.read(at, OPENWRT_MAGIC.len()).map_err(|error| source.unreadable(error))? == OPENWRT_MAGIC)
 }
 
 /// Reads files one after the other.
@@ -184,6 +195,7 @@ impl ImageTool {
         let closed = || missing(io::ErrorKind::BrokenPipe.into());
         let mut into = File::from(child.stdin.take().ok_or_else(closed)?.into_owned_fd().map_err(missing)?);
         let from = File::from(child.stdout.take().ok_or_else(closed)?.into_owned_fd().map_err(missing)?);
+        let last = input.pieces.as_slice().last().unwrap_or(&about).clone();
         let feeding = tokio::task::spawn_blocking(move || io::copy(&mut input, &mut into));
         let said = tokio::spawn(read_text(child.stderr.take()));
         let named = about.clone();
@@ -194,8 +206,11 @@ impl ImageTool {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => return Err(about.unreadable(error)),
             Ok(_) | Err(_) => {}
         }
-        if status.success() || (program == "gzip" && status.code() == Some(GZIP_WARNING)) {
+        if status.success() {
             return Ok(());
+        }
+        if program == "gzip" && status.code() == Some(GZIP_WARNING) {
+            return if is_of_openwrt(&last)? { Ok(()) } else { Err(about.refuse(Refusal::PartlyUnpacked)) };
         }
         let said = said.await.ok().and_then(Result::ok).unwrap_or_default();
         let said = said.lines().find(|line| !line.trim().is_empty()).map_or_else(|| status.to_string(), shown);
