@@ -198,7 +198,9 @@ impl Files {
             let bytes = self.source(name)?.open()?.part.length;
             match kind::looks_with_name(&self.source(name)?.head(HEAD_BYTES)?, name) {
                 // A damaged or unsupported disk is counted too. Otherwise the import would leave it out silently.
-                Ok(Looks::Other("LUKS" | "QED" | "Parallels")) | Err(Refusal::NotAsNamed { .. }) => disks.push(name),
+                Ok(Looks::Other("LUKS" | "QED" | "Parallels" | "lz4")) | Err(Refusal::NotAsNamed { .. }) => {
+                    disks.push(name)
+                }
                 Ok(Looks::Disk(_)) if RAW_ENDINGS.iter().any(|ending| has_ending(name, ending)) => disks.push(name),
                 Ok(Looks::Disk(crate::Format::Raw)) if !bytes.is_multiple_of(512) || bytes == 0 => {}
                 Ok(Looks::Disk(_) | Looks::Compressed(_) | Looks::Changes) => disks.push(name),

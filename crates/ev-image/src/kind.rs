@@ -17,7 +17,7 @@ const PROXMOX: Looks = Looks::Settings { product: "Proxmox", disks: "qcow2 or ra
 const LIBVIRT: Looks = Looks::Settings { product: "libvirt", disks: "qcow2 or raw files" };
 
 /// The bytes by which each format is recognised, with their offset.
-const KINDS: [(Looks, usize, &[u8]); 26] = [
+const KINDS: [(Looks, usize, &[u8]); 29] = [
     (Looks::Disk(Format::Qcow2), 0, QCOW_MAGIC),
     (Looks::Disk(Format::Vmdk), 0, VMDK_MAGIC),
     (Looks::Disk(Format::Vhd), 0, VHD_MAGIC),
@@ -41,6 +41,10 @@ const KINDS: [(Looks, usize, &[u8]); 26] = [
     (Looks::Other("zip"), 0, b"PK\x03\x04"),
     (Looks::Other("7z"), 0, b"7z\xbc\xaf\x27\x1c"),
     (Looks::Other("lzop"), 0, b"\x89LZO"),
+    (Looks::Other("lz4"), 0, &[0x04, 0x22, 0x4d, 0x18]),
+    // `lz4 -l` writes this older format.
+    (Looks::Other("lz4"), 0, &[0x02, 0x21, 0x4c, 0x18]),
+    (Looks::Other("RAR"), 0, b"Rar!\x1a\x07"),
     (Looks::Other("PDF"), 0, b"%PDF-"),
     (Looks::Other("PNG"), 0, b"\x89PNG"),
     (Looks::Other("JPEG"), 0, &[0xff, 0xd8, 0xff]),
