@@ -45,6 +45,16 @@ pub enum Refusal {
     TooManySnapshots { snapshots: u32 },
     #[error("it is marked as corrupt; repair a copy of it (qemu-img check -r all), and check the data in the copy")]
     MarkedCorrupt,
+    #[error(
+        "it was not closed properly, and its log has unfinished changes; shut the VM down and copy the file again, or \
+         repair a copy (qemu-img check -r all)"
+    )]
+    UnreplayedLog,
+    #[error(
+        "its disk has logical sectors of 4 KiB, which can't be imported; in the guest, copy the files to a disk with \
+         logical sectors of {SECTOR_BYTES} bytes, and import that disk"
+    )]
+    LargeSectors,
     #[error("its end is missing; copy it again from its source")]
     Truncated,
     #[error("it is corrupt ({errors} errors); copy it again from its source, or repair a copy (qemu-img check -r all)")]

@@ -60,6 +60,7 @@ pub(crate) fn format_of_whole(image: &Opened, named: Option<Format>) -> io::Resu
     };
     let fault = match format {
         Format::Vmdk => fault_of_vmdk(&text::decode(&description(image, &head)?)),
+        Format::Vhdx if vhdx::has_large_sectors(image)? => Some(Refusal::LargeSectors),
         Format::Vhdx => vhdx::has_parent(image)?.then_some(Refusal::OnlyChanges),
         Format::Vdi => (vdi_bytes(&head) > image.part.length).then_some(Refusal::Truncated),
         Format::Raw | Format::Qcow2 | Format::Vhd => None,

@@ -135,6 +135,10 @@ impl Run {
         if self.error.contains("The image has been truncated") {
             return source.refuse(Refusal::Truncated);
         }
+        // QEMU's words for a VHDX that was not closed. The header alone does not show whether the log has entries.
+        if self.error.contains("contains a log that needs to be replayed") {
+            return source.refuse(Refusal::UnreplayedLog);
+        }
         let said = self.error.lines().last().unwrap_or_default();
         let said = if said.is_empty() {
             self.status.to_string()
