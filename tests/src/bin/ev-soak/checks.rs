@@ -166,7 +166,7 @@ pub fn check_clone(site: &Site<'_>, clone: &VmView, counts: &RangeInclusive<u64>
     check_file(&folder(site, &clone.hosts[0], clone).join("disk-0.raw"), counts);
 }
 
-fn folder(site: &Site<'_>, host: &str, vm: &VmView) -> PathBuf {
+pub fn folder(site: &Site<'_>, host: &str, vm: &VmView) -> PathBuf {
     let plan = site.lab.plan();
     plan.state_dir(plan.node(host).expect("a host of the lab")).join(format!("vms/{}", vm.uuid))
 }

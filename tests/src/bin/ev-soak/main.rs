@@ -9,6 +9,7 @@
 mod checks;
 mod faults;
 mod guest;
+mod import;
 mod operations;
 mod site;
 

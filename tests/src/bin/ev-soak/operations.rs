@@ -10,6 +10,7 @@ use fastrand::Rng;
 
 use crate::checks;
 use crate::guest::Reverted;
+use crate::import::Import;
 use crate::site::{HOSTS, LIMIT, OWN, Site};
 
 /// With more snapshots, a VM loses one instead of getting one.
@@ -41,6 +42,8 @@ enum Then {
         guest: usize,
         snapshot: String,
     },
+    /// Checks the imported VM, and deletes it.
+    DeleteImport(Import),
     EndMaintenance(&'static str),
 }
 
@@ -74,7 +77,11 @@ impl Operation {
                 site.guests[guest].reverted = Some(Reverted { to, is_sure: is_done });
                 site.insist(&["vm-start", name], || site.vm(name).desired != DesiredState::Running);
             }
-            Then::DeleteClone { guest, snapshot } => delete_clone(site, guest, snapshot, is_done),
+            Then::DeleteClone { guest, snapshot } => {
+                let counts = &site.snapshots[&(site.guests[guest].name, snapshot)];
+                delete_clone(site, is_done, |clone| checks::check_clone(site, clone, counts));
+            }
+            Then::DeleteImport(import) => delete_clone(site, is_done, |vm| import.check(site, vm)),
             Then::DeleteSnapshot { guest, snapshot } => {
                 let name = site.guests[guest].name;
                 let is_listed = || site.snapshots_of(name).iter().any(|listed| listed.name == snapshot);
@@ -90,11 +97,11 @@ impl Operation {
     }
 }
 
-fn delete_clone(site: &Site<'_>, guest: usize, snapshot: String, is_done: bool) {
+fn delete_clone(site: &Site<'_>, is_done: bool, check: impl FnOnce(&VmView)) {
     checks::jobs_end(site);
     let clone = || site.ask::<Vec<VmView>>(&["vm-list"]).into_iter().find(|vm| vm.name == CLONE);
     match clone() {
-        Some(clone) => checks::check_clone(site, &clone, &site.snapshots[&(site.guests[guest].name, snapshot)]),
+        Some(clone) => check(&clone),
         None => assert!(!is_done, "the clone was confirmed, and is not there"),
     }
     site.insist(&["vm-delete", CLONE, "--yes"], || clone().is_some());
@@ -108,7 +115,7 @@ fn choose(site: &mut Site<'_>, rng: &mut Rng, round: u64) -> (String, Then) {
     let guest = rng.usize(..site.guests.len());
     let (name, host) = (site.guests[guest].name, rng.choice(HOSTS).expect("two"));
     let vm = site.vm(name);
-    let line = match rng.u8(..14) {
+    let line = match rng.u8(..16) {
         0..=4 => return with_snapshot(site, rng, guest, round),
         5 if vm.level == 3 => format!("vm-switch {name} --wait"),
         5 | 6 => format!("vm-move {name}"),
@@ -117,6 +124,10 @@ fn choose(site: &mut Site<'_>, rng: &mut Rng, round: u64) -> (String, Then) {
         10 => with_disk(site, &vm, rng, round),
         11 => format!("disk-grow {name} 0 --size {}", vm.disks[0].size_bytes + 512 * rng.u64(1..8_192)),
         12 => format!("vm-set {name} --watchdog {}", rng.bool()),
+        13 | 14 => {
+            let (line, import) = Import::prepare(CLONE, rng);
+            return (line, Then::DeleteImport(import));
+        }
         _ => {
             let line = format!("host-maintenance {host} --move-all --stay --within 60s --yes --wait");
             return (line, Then::EndMaintenance(host));
