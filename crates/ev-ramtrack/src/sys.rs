@@ -109,6 +109,15 @@ pub(crate) fn advise(start: usize, length: usize, advice: c_int) -> Result<(), E
     checked(madvise(ptr::with_exposed_provenance_mut(start), length, advice).into()).map(drop)
 }
 
+/// What `uname -r` prints. It is empty if the call fails.
+pub(crate) fn linux_release() -> String {
+    // SAFETY: the struct has only arrays of characters, for which zeroes are valid. It has no safe constructor.
+    let mut names: libc::utsname = unsafe { core::mem::zeroed() };
+    // SAFETY: `names` is valid for writes. The standard library has no such call, and a confined QEMU may lack `/proc/sys`.
+    unsafe { libc::uname(&raw mut names) };
+    names.release.iter().take_while(|letter| **letter != 0).map(|letter| char::from(letter.to_ne_bytes()[0])).collect()
+}
+
 pub(crate) fn duplicate(fd: c_int) -> Result<c_int, Errno> {
     // SAFETY: this call takes no pointer.
     let copy = unsafe { libc::fcntl(fd, libc::F_DUPFD_CLOEXEC, 0) };

@@ -12,6 +12,14 @@ const WORK_TIME_MAX: Duration = Duration::from_millis(250);
 /// The wait after Linux had no huge page, or refused. Each attempt makes it search for one.
 const RETRY_TIME: Duration = Duration::from_secs(60);
 
+/// An older Linux also maps a huge page as a whole where `MADV_NOHUGEPAGE` forbids it (commit 2b0f922323cc). If it then reclaims the
+/// page, a device's write to it leaves no trace.
+const LINUX_MIN: [u32; 2] = [6, 12];
+
+fn are_safe_on(release: &str) -> bool {
+    release.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok()).ge(LINUX_MIN)
+}
+
 pub(super) struct HugePages {
     is_huge: Vec<bool>,
     next: usize,
@@ -20,7 +28,8 @@ pub(super) struct HugePages {
 
 impl HugePages {
     pub(super) fn new(views: &Views) -> Self {
-        Self { is_huge: vec![false; views.bytes() / HUGE_BYTES], next: 0, not_before: Instant::now() }
+        let count = if are_safe_on(&sys::linux_release()) { views.bytes() / HUGE_BYTES } else { 0 };
+        Self { is_huge: vec![false; count], next: 0, not_before: Instant::now() }
     }
 
     /// Goes on through the memory until its end, or until the time is used up, or `is_wanted` says that other work waits.
@@ -45,5 +54,17 @@ impl HugePages {
                 Err(_) => self.not_before = Instant::now() + RETRY_TIME,
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_linux_from_6_12_on_gives_huge_pages() {
+        assert!(["6.12.38+deb12-amd64", "6.12-rc7", "7.0.1"].into_iter().all(are_safe_on));
+        assert!(!["6.8.0-51-generic", "6.11.9", ""].into_iter().any(are_safe_on));
+        assert_eq!(sys::linux_release(), std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap().trim());
     }
 }
