@@ -155,6 +155,10 @@ pub enum Message {
         session: Session,
         epoch: Epoch,
     },
+    /// The last epoch is decided, and no write has followed it. The replica answers when it has written all epochs, and stages no more.
+    CatchUp {
+        op: OpId,
+    },
     /// The receiver's replica, as it is with everything that came before and nothing that comes later, is a part of this snapshot. No write is under way
     /// then. It has no answer.
     Snapshot(SnapshotMark),
@@ -381,6 +385,10 @@ pub enum Action {
     Verified(Verified),
     /// The answer to a mark: whether it is sent.
     Marked(Result<(), MarkRefusal>),
+    /// The answer to `Input::CatchUp`: whether both replicas have each acknowledged write, durably.
+    CaughtUp {
+        ok: bool,
+    },
     /// The answer to `Input::Hold`: whether no write is under way and none begins.
     Held(Result<(), SnapshotRefusal>),
     /// The answer to `Input::Snapshot`: on which replicas the snapshot is marked.

@@ -56,6 +56,14 @@ impl Disk {
         Ok(PendingMark { answer })
     }
 
+    /// Ends writing ahead without a copy. The guest must have been stopped since the last mark, and the standby must have confirmed
+    /// that epoch. Writes wait from now until [`Self::end_ahead`].
+    pub fn catch_up(&self) -> Result<PendingMark, CommandError> {
+        let (caught_up, answer) = sync_channel(1);
+        self.send(Command::CatchUp(caught_up))?;
+        Ok(PendingMark { answer })
+    }
+
     /// The rules without checkpoints hold again. To be called when the record no longer counts on the partner's replica; before that
     /// the guest's writes wait for such a record. No-op if the disk does not write ahead.
     pub fn end_ahead(&self) -> Result<(), CommandError> {

@@ -12,7 +12,7 @@
 //! - *Leaving*: the record still counts on the partner, which lacks what was acknowledged. Nothing more is, before a record without it. A new
 //!   process that takes up a guest begins so.
 //!
-//! A partner that was written ahead of never takes up where it was: only a copy brings it back.
+//! A partner that was written ahead of needs a copy, unless it has caught up on the same link (`catch_up`).
 //!
 //! The write-intent log stays true: a region leaves it when both have flushed it, and the partner's word for that comes when it has
 //! applied the flush's epoch. So a flush that the guest was told of lives on as [`Task::Trailing`] until then.
@@ -109,6 +109,7 @@ impl Coordinator {
     /// The rules without checkpoints hold again. If the record still counts on the partner, which lacks what was acknowledged, the guest
     /// waits for one that does not.
     pub(super) fn end_ahead(&mut self, out: &mut Vec<Action>) {
+        self.end_catch_up(out);
         if !self.is_ahead() {
             return;
         }
@@ -133,6 +134,7 @@ impl Coordinator {
 
     /// The record in effect does not count on the partner any more.
     pub(super) fn ahead_is_over(&mut self, out: &mut Vec<Action>) {
+        self.end_catch_up(out);
         if self.was_ahead() {
             self.part_from_staged(out);
             self.ahead = Ahead::Not;

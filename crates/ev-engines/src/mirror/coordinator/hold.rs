@@ -21,6 +21,7 @@ use super::super::acknowledge::Required;
 use super::super::message::{Action, Message};
 use super::super::snapshot::{SnapshotMark, SnapshotRefusal, Standstill};
 use super::Coordinator;
+use super::catch_up::CatchUp;
 use super::copy::Copier;
 use super::op::{Stage, Task};
 
@@ -42,7 +43,7 @@ pub(super) enum Hold {
 impl Coordinator {
     /// Whether no write may begin.
     pub(super) fn holds_writes(&self) -> bool {
-        self.hold != Hold::Free
+        self.hold != Hold::Free || self.catch_up != CatchUp::No
     }
 
     pub(super) fn hold(&mut self, out: &mut Vec<Action>) {
@@ -81,7 +82,7 @@ impl Coordinator {
     }
 
     /// Whether something is under way that changes a replica that counts. A copy only changes one that does not.
-    fn is_being_written(&self) -> bool {
+    pub(super) fn is_being_written(&self) -> bool {
         let copies = self.copier.as_ref().is_some_and(Copier::is_copy);
         self.ops.values().any(|op| match op.task {
             Task::Write(_) | Task::Repair(_) => op.stage == Stage::Started,

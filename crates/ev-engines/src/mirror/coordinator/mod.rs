@@ -2,10 +2,11 @@
 //!
 //! It is driven by levels, not edges: each input changes what is known, and then `advance` does all that has
 //! become possible. One file per concern: `ops` an operation's way, `record` authority records, `partner` the link, `prepare` the way to a
-//! copy, `copy` the copy, `ahead` writing ahead of the partner, `hold` snapshots, `own` the way back of this host's own replica, `room` storage without room,
+//! copy, `copy` the copy, `ahead` writing ahead of the partner, `catch_up` its orderly end, `hold` snapshots, `own` the way back of this host's own replica, `room` storage without room,
 //! `patience` storage that hangs, `settle` flushes and the write-intent log.
 
 mod ahead;
+mod catch_up;
 mod copy;
 mod hold;
 mod op;
@@ -26,6 +27,7 @@ use std::time::Duration;
 pub use self::hold::HOLD_TIME_MAX;
 
 use self::ahead::Ahead;
+use self::catch_up::CatchUp;
 use self::copy::Copier;
 use self::hold::Hold;
 use self::op::Op;
@@ -105,6 +107,8 @@ pub enum Input {
         session: Session,
         epoch: Epoch,
     },
+    /// The guest has been stopped since the last mark, and the partner has decided that epoch. Answered by [`Action::CaughtUp`].
+    CatchUp,
     /// The guest is no longer protected by checkpoints.
     EndAhead,
     /// An earlier process on this host may have answered the guest, which still runs, ahead of the partner. To be told before the first
@@ -168,6 +172,7 @@ pub struct Coordinator {
     last_copy: Option<CopyProgress>,
     own: Own,
     ahead: Ahead,
+    catch_up: CatchUp,
     hold: Hold,
     shortage: Shortage,
     patience: Patience,
@@ -214,6 +219,7 @@ impl Coordinator {
             last_copy: None,
             own: Own::new(),
             ahead: Ahead::Not,
+            catch_up: CatchUp::No,
             hold: Hold::default(),
             shortage,
             patience: Patience::default(),
@@ -249,6 +255,7 @@ impl Coordinator {
             }
             Input::Verify { right, bytes_per_s } => self.start_verify(right, bytes_per_s, out),
             Input::MarkEpoch { session, epoch } => self.mark_epoch(session, epoch, out),
+            Input::CatchUp => self.begin_catch_up(out),
             Input::EndAhead => self.end_ahead(out),
             Input::WasAhead => self.may_have_been_ahead(),
             Input::ReliedOn { partner } => self.relied_on = Some(partner),
@@ -274,6 +281,7 @@ impl Coordinator {
         self.advance_own(out);
         self.advance_copy(out);
         self.advance_hold(out);
+        self.advance_catch_up(out);
         self.start_logged(out);
         self.advance_settling(out);
         self.advance_wishes(out);

@@ -207,6 +207,7 @@ impl Coordinator {
             Message::Write { .. }
             | Message::Flush { .. }
             | Message::EpochEnd { .. }
+            | Message::CatchUp { .. }
             | Message::Snapshot(_)
             | Message::Read { .. }
             | Message::History { .. }

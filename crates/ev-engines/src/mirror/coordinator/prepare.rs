@@ -7,6 +7,7 @@ use super::super::history::{History, Resync, before_copy, resync};
 use super::super::message::{Action, CloseReason, CopyKind, Message, OpId, RegionMap};
 use super::super::superblock::send_map;
 use super::Coordinator;
+use super::catch_up::CatchUp;
 use super::copy::Copier;
 use super::op::{Op, Stage, Task};
 use super::partner::{Expected, Link};
@@ -145,6 +146,7 @@ impl Coordinator {
                 self.partner.link = Link::Preparing(Preparation { kind, step: Step::Sharing });
             }
             Link::Copying => self.copy_ended(op),
+            Link::InStep if self.catch_up == CatchUp::Asked(op) => self.partner_caught_up(out),
             Link::Entrusting(asked) if asked == op => {
                 self.partner.link = Link::Alone;
                 self.resend(out);

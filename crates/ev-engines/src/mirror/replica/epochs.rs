@@ -140,6 +140,11 @@ impl Replica {
         self.write(op, Write { extent, kind: WriteKind::Data, durability: Durability::AtFlush }, out);
     }
 
+    /// This replica is about to change. Its host may have missed the record that has released it, and must not continue the guest.
+    pub(super) fn leave_last_epoch(&mut self, out: &mut Vec<Action>) {
+        out.extend(self.caught_up.take().map(|session| Action::EpochsLost { session }));
+    }
+
     /// Nothing more of the session can be taken. The coordinator's stream ends with the link.
     fn lose_epochs(&mut self, out: &mut Vec<Action>) {
         let Some(staging) = &mut self.staging else { return };
@@ -207,6 +212,7 @@ impl Replica {
     /// A copy ends the session: the coordinator's record no longer counts on this replica, so nobody goes on from what it holds. What
     /// was decided is still written, so that what the copy keeps of this replica is one state.
     pub(super) fn copy_begins(&mut self, op: OpId, current: Generation, out: &mut Vec<Action>) {
+        self.leave_last_epoch(out);
         if self.local.failed {
             self.answer(op, Outcome::Failed, out);
             return;
@@ -220,8 +226,11 @@ impl Replica {
         self.copy_awaited = Some((op, current));
     }
 
-    /// Writes what is decided; then begins the copy that waits for it.
+    /// Writes what is decided; then ends the session, if the coordinator or a copy waits for that.
     pub(super) fn advance_epochs(&mut self, out: &mut Vec<Action>) {
+        if self.catch_up.is_some() && !self.staging.as_mut().is_some_and(Staging::decide_flushes) {
+            self.close(CloseReason::EpochOutOfOrder, out);
+        }
         if let Some(staging) = &mut self.staging {
             // What came before the first mark comes first.
             let direct = |op: &Op| matches!(op.task, Task::Write(_) | Task::Flush | Task::Repair(_));
@@ -231,6 +240,10 @@ impl Replica {
             if !staging.is_quiet() {
                 return;
             }
+        }
+        if let Some(op) = self.catch_up.take() {
+            self.caught_up = self.staging.take().map(|staging| staging.session());
+            self.answer(op, Outcome::Done, out);
         }
         let Some((op, current)) = self.copy_awaited.take() else { return };
         self.staging = None;

@@ -134,6 +134,10 @@ pub struct Replica {
     next_staged: u64,
     /// A copy that is to begin: with this history, once what is decided is written.
     copy_awaited: Option<(OpId, Generation)>,
+    /// The coordinator waits for the end of the session.
+    catch_up: Option<OpId>,
+    /// The session that has ended so, while this replica still holds exactly its last epoch.
+    caught_up: Option<Session>,
 }
 
 impl Replica {
@@ -152,6 +156,8 @@ impl Replica {
             staged_elsewhere: 0,
             next_staged: OpId::STAGED,
             copy_awaited: None,
+            catch_up: None,
+            caught_up: None,
         }
     }
 
@@ -216,6 +222,7 @@ impl Replica {
         self.link = Link::Down;
         self.early_hello = None;
         self.copy_awaited = None;
+        self.catch_up = None;
         self.sole = false;
         if let Some(staging) = &mut self.staging {
             staging.stream_ends(out);
@@ -252,6 +259,7 @@ impl Replica {
             (Link::Up, Message::Write { op, write }) => self.write(op, write, out),
             (Link::Up, Message::CopyData { op, extent }) => self.copied(op, extent, out),
             (Link::Up, Message::EpochEnd { session, epoch }) => self.epoch_ends(session, epoch, out),
+            (Link::Up, Message::CatchUp { op }) => self.catch_up = Some(op),
             (Link::Up, Message::Snapshot(mark)) => self.mark_snapshot(mark, out),
             (Link::Up, Message::Flush { op }) if self.staging.is_some() => self.stage_flush(op, out),
             (Link::Up, Message::Flush { op }) => self.start(op, Task::Flush, LocalIo::Flush, out),
@@ -320,6 +328,7 @@ impl Replica {
     }
 
     fn write(&mut self, op: OpId, write: Write, out: &mut Vec<Action>) {
+        self.leave_last_epoch(out);
         if let Some(outcome) = self.refusal() {
             self.answer(op, outcome, out);
             out.push(Action::Forget { op });

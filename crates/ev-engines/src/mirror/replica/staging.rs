@@ -204,6 +204,16 @@ impl Staging {
         }
     }
 
+    /// Makes the flushes due that came after the last epoch. Returns false, and changes nothing, if anything else is undecided.
+    pub fn decide_flushes(&mut self) -> bool {
+        let only_flushes = self.tail.iter().all(|step| matches!(step, Step::Flush { .. }));
+        let is_last = self.stream == Stream::Live && self.whole.is_empty() && only_flushes;
+        if is_last {
+            self.due.extend(self.tail.drain(..));
+        }
+        is_last
+    }
+
     /// The link is gone: what has come since the last mark will never be whole.
     pub fn stream_ends(&mut self, out: &mut Vec<Action>) {
         if self.stream == Stream::Live {

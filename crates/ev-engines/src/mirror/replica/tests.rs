@@ -459,3 +459,21 @@ fn a_write_that_waits_for_room_does_not_hold_up_the_next_link() {
         "{seen:?}"
     );
 }
+
+#[test]
+fn the_memory_of_a_session_that_has_caught_up_is_void_as_soon_as_the_replica_changes() {
+    let mut bench = Bench::in_session();
+    assert_eq!(bench.receive(Message::CatchUp { op: OpId(1) }), [ack(1, Outcome::Done)]);
+    assert_eq!(bench.link(), Some(Epochs::None));
+    assert_eq!(bench.write(2, write(0, 512)), [LOST]);
+    assert_eq!(bench.write(3, write(512, 512)), []);
+    assert_eq!(bench.running.len(), 2);
+}
+
+#[test]
+fn a_replica_does_not_catch_up_with_a_write_that_is_not_decided() {
+    let mut bench = Bench::in_session();
+    bench.write(1, write(0, 512));
+    assert_eq!(bench.receive(Message::CatchUp { op: OpId(2) }), [Action::CloseLink(CloseReason::EpochOutOfOrder)]);
+    assert!(bench.running.is_empty() && bench.replica.is_staging());
+}

@@ -308,6 +308,7 @@ impl Thread {
                 | Input::Tick
                 | Input::Verify { .. }
                 | Input::MarkEpoch { .. }
+                | Input::CatchUp
                 | Input::EndAhead
                 | Input::WasAhead
                 | Input::ReliedOn { .. }

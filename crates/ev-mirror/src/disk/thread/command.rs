@@ -42,6 +42,7 @@ pub enum Command {
         marked: SyncSender<Result<(), MarkError>>,
     },
     Pause(PauseStep),
+    CatchUp(SyncSender<Result<(), MarkError>>),
     EndAhead,
     WasAhead,
     ApplyEpoch {

@@ -68,8 +68,25 @@ impl Thread {
         let _ = marked.try_send(outcome);
     }
 
+    pub fn catch_up(&mut self, answer: SyncSender<Result<(), MarkError>>) {
+        let version = self.link.as_ref().and_then(|link| link.session.version());
+        self.catching_up = Some(answer);
+        if matches!(self.engine, Engine::Coordinator(_)) && self.role_set && version >= Some(LinkVersion::CATCH_UP) {
+            self.coordinate(Input::CatchUp);
+        } else {
+            self.caught_up(false);
+        }
+    }
+
+    pub fn caught_up(&mut self, ok: bool) {
+        if let Some(answer) = self.catching_up.take() {
+            let _ = answer.try_send(if ok { Ok(()) } else { Err(MarkError::NotInStep) });
+        }
+    }
+
     /// Marks that the engine of an old role will not answer.
     pub fn refuse_marks(&mut self) {
+        self.caught_up(false);
         for Marking { marked, .. } in self.marking.drain(..) {
             let _ = marked.try_send(Err(MarkError::NotInStep));
         }
@@ -204,6 +221,7 @@ impl Thread {
             | Input::Tick
             | Input::Verify { .. }
             | Input::MarkEpoch { .. }
+            | Input::CatchUp
             | Input::EndAhead
             | Input::WasAhead
             | Input::ReliedOn { .. }

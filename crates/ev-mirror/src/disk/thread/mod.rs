@@ -25,6 +25,7 @@ mod slots;
 mod snapshots;
 mod store;
 mod telling;
+mod tick;
 mod trim;
 
 use std::collections::{HashMap, VecDeque};
@@ -146,6 +147,7 @@ pub struct Thread {
     tidying: Vec<SyncSender<bool>>,
     /// Marks that the engine has not answered yet.
     marking: VecDeque<Marking>,
+    catching_up: Option<SyncSender<Result<(), crate::MarkError>>>,
     snapshots: Snapshots,
     pausing: Pausing,
     growth: Growth,
@@ -229,6 +231,7 @@ impl Thread {
             asked_for_link: None,
             tidying: Vec::new(),
             marking: VecDeque::new(),
+            catching_up: None,
             snapshots: Snapshots::default(),
             pausing,
             growth,
@@ -361,6 +364,7 @@ impl Thread {
             Command::End => self.end(),
             Command::MarkEpoch { session, epoch, marked } => self.mark_epoch(session, epoch, marked),
             Command::Pause(step) => self.pause_step(step),
+            Command::CatchUp(answer) => self.catch_up(answer),
             Command::EndAhead => self.coordinate(Input::EndAhead),
             Command::WasAhead => self.was_ahead = true,
             Command::ApplyEpoch { session, epoch } => self.tell_replica(ReplicaInput::ApplyEpoch { session, epoch }),
@@ -553,6 +557,7 @@ impl Thread {
             Action::Trouble(trouble) => self.engine_troubled(trouble),
             Action::Verified(verified) => self.compared(verified),
             Action::Marked(outcome) => self.marked(outcome),
+            Action::CaughtUp { ok } => self.caught_up(ok),
             Action::Held(outcome) => self.held(outcome),
             Action::SnapshotMarked(outcome) => self.snapshot_marked(outcome),
             Action::Snapshot(mark) => self.begin_snapshot(mark),
@@ -571,30 +576,5 @@ impl Thread {
             }
         }
         Ok(())
-    }
-
-    fn tick(&mut self) {
-        self.ticked = Instant::now();
-        self.tell(Told::Tick);
-        self.tick_link();
-        self.tick_flushes();
-        self.replaced.look_again();
-        self.tell_of_unanswered();
-        let report = self.make_report();
-        *self.report.lock().expect("a report is only copied under the lock") = report;
-    }
-
-    /// A flush for the AM is done when the write-intent log is clean on disk as well.
-    fn tick_flushes(&mut self) {
-        if self.tidying.is_empty() {
-            return;
-        }
-        self.coordinate(Input::Tidy);
-        let tidy = matches!(&self.engine, Engine::Coordinator(coordinator) if coordinator.is_tidy());
-        if tidy {
-            for done in self.tidying.drain(..) {
-                let _ = done.try_send(true);
-            }
-        }
     }
 }

@@ -364,6 +364,7 @@ fn data_op(message: &Message) -> Option<OpId> {
         | Message::Room(_)
         | Message::Flush { .. }
         | Message::EpochEnd { .. }
+        | Message::CatchUp { .. }
         | Message::Snapshot(_)
         | Message::Read { .. }
         | Message::Ack { .. }

@@ -205,6 +205,7 @@ impl Decoder {
             Kind::WriteZeroes => Message::Write { op, write: write(header, extent()?, WriteKind::Zeroes) },
             Kind::Trim => Message::Write { op, write: write(header, extent()?, WriteKind::Trim) },
             Kind::Flush => Message::Flush { op },
+            Kind::CatchUp => Message::CatchUp { op },
             Kind::EpochEnd => {
                 let record = EpochRecord::read_from_bytes(body).map_err(|_| bad_value)?;
                 Message::EpochEnd { session: Session(record.session.get()), epoch: Epoch(record.epoch.get()) }
@@ -262,6 +263,7 @@ fn length_fits(kind: Kind, length: usize) -> bool {
         | Kind::WriteZeroes
         | Kind::Trim
         | Kind::Flush
+        | Kind::CatchUp
         | Kind::Read
         | Kind::HashRequest
         | Kind::CopyZeroes => length == 0,

@@ -1,5 +1,6 @@
 //! Messages to bytes.
 
+use ev_engines::checkpoint::{Epoch, Session};
 use ev_engines::mirror::{
     CopyKind, Durability, Extent, Message, OpId, Outcome, ReadFrom, RegionMap, Room, SnapshotMark, Write, WriteKind,
 };
@@ -53,11 +54,9 @@ pub fn encode<'a>(message: &Message, data: &'a [u8], head: &mut Vec<u8>) -> &'a 
         Message::KeepAlive => control(FrameHeader::new(Kind::KeepAlive), &[], head),
         Message::Room(room) => control(room_header(*room), &[], head),
         Message::Write { op, write } => encode_write(*op, *write, data, head),
+        Message::CatchUp { op } => control(header(Kind::CatchUp, *op), &[], head),
         Message::Flush { op } => control(header(Kind::Flush, *op), &[], head),
-        Message::EpochEnd { session, epoch } => {
-            let record = EpochRecord { session: session.0.into(), epoch: epoch.0.into() };
-            control(FrameHeader::new(Kind::EpochEnd), record.as_bytes(), head)
-        }
+        Message::EpochEnd { session, epoch } => encode_epoch_end(*session, *epoch, head),
         Message::Snapshot(mark) => encode_snapshot(*mark, head),
         Message::Read { op, extent } => with_extent(header(Kind::Read, *op), *extent, head),
         Message::Ack { op, outcome } => {
@@ -105,6 +104,11 @@ pub fn encode<'a>(message: &Message, data: &'a [u8], head: &mut Vec<u8>) -> &'a 
             control(header(Kind::CopyEnd, *op), record.as_bytes(), head)
         }
     }
+}
+
+fn encode_epoch_end<'a>(session: Session, epoch: Epoch, head: &mut Vec<u8>) -> &'a [u8] {
+    let record = EpochRecord { session: session.0.into(), epoch: epoch.0.into() };
+    control(FrameHeader::new(Kind::EpochEnd), record.as_bytes(), head)
 }
 
 fn encode_snapshot<'a>(mark: SnapshotMark, head: &mut Vec<u8>) -> &'a [u8] {

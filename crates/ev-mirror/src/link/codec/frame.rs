@@ -130,6 +130,7 @@ kinds! {
     Read = 20,
     EpochEnd = 21,
     Snapshot = 22,
+    CatchUp = 23,
     Acks = 32,
     ReadData = 33,
     History = 35,

@@ -14,18 +14,21 @@ use crate::trim::Trim;
 /// - 1 (2026-11): the first.
 /// - 2 (2026-11): marks of epochs, and a hello that says whether any are held. A mark is not sent to a partner that speaks 1.
 /// - 3 (2026-12): marks of snapshots, which are not sent to a partner that speaks less.
+/// - 4 (2026-12): the request to catch up, likewise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkVersion(pub u16);
 
 impl LinkVersion {
     /// The newest that this program speaks.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
     /// The oldest that it still speaks.
     pub const OLDEST: Self = Self(1);
     /// The first with marks of epochs.
     pub const EPOCHS: Self = Self(2);
     /// The first with marks of snapshots.
     pub const SNAPSHOTS: Self = Self(3);
+    /// The first in which a session ends without a copy.
+    pub const CATCH_UP: Self = Self(4);
 }
 
 /// Which disk a link is for, as this side knows it.

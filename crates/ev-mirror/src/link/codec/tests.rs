@@ -104,6 +104,7 @@ fn all_frames() -> Vec<Incoming> {
         message(Message::Room(room), None);
     }
     message(Message::Flush { op }, None);
+    message(Message::CatchUp { op }, None);
     message(Message::EpochEnd { session: Session(u64::MAX - 2), epoch: Epoch(9) }, None);
     let mark = SnapshotMark { snapshot: SnapshotId(Uuid::from_u128(u128::MAX - 4)), unix_ms: u64::MAX - 5, disks: 9 };
     message(Message::Snapshot(mark), None);
@@ -324,13 +325,13 @@ fn an_older_version_is_refused_with_both_versions_named() {
     let body = bytes.split_off(32);
     let longer = frame(1, u32::try_from(body.len() + 9).unwrap(), 0, 0, &[body, vec![2; 9]].concat());
     assert_eq!(decode(&longer, usize::MAX).unwrap(), [Incoming::Hello(later)]);
-    assert_eq!(identity().check(&later), Ok(LinkVersion(3)));
+    assert_eq!(identity().check(&later), Ok(LinkVersion(4)));
     let before_epochs = LinkHello { newest: LinkVersion(1), ..hello() };
     assert_eq!(identity().check(&before_epochs), Ok(LinkVersion(1)), "it is no worse a mirror");
     // One that gave ours up can have any form.
-    let body = [8_u16.to_le_bytes(), 4_u16.to_le_bytes()].concat();
+    let body = [8_u16.to_le_bytes(), 5_u16.to_le_bytes()].concat();
     let newer = frame(1, 4, 0, 0, &body);
-    let error = FrameError::Version { oldest: LinkVersion(4), newest: LinkVersion(8) };
+    let error = FrameError::Version { oldest: LinkVersion(5), newest: LinkVersion(8) };
     assert_eq!(decode(&newer, usize::MAX), Err(error));
 }
 
