@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 pub use clocks::PartnerClock;
 pub use last_frames::LastFrames;
 pub use pace::{Pace, PaceLimits};
-pub use primary::{Action, Event, Output, Phase, Primary, Proposal, Standing};
+pub use primary::{Action, CLOSING_TIME_MAX, Event, Goal, Output, Phase, Primary, Proposal, Standing};
 pub use room::{cached_pages, checkpoints_mib};
 pub use standby::{Standby, StandbyAction, StandbyEvent};
 

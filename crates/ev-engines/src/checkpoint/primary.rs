@@ -9,12 +9,16 @@
 //! ```
 //! Until the first checkpoint is captured, the mirror works as at Level 2 and output is not held; from that pause on disks write ahead
 //! and output is held, whether or not the record names the standby yet. Back to free output leads only through a record
-//! by which the standby can neither go on from its memory nor start from its disks.
+//! by which the standby can neither go on from its memory nor start from its disks, or through [`closing`].
+
+mod closing;
 
 use std::time::Duration;
 
 use ev_types::time::Instant;
 
+pub use self::closing::{CLOSING_TIME_MAX, Goal};
+use self::closing::{Closing, Stage};
 use super::pace::{Pace, PaceLimits};
 use super::{Epoch, Session};
 
@@ -27,6 +31,8 @@ const SILENCE_FILLING_MAX: Duration = Duration::from_secs(10);
 const ECHO_AGE_MAX: Duration = Duration::from_millis(500);
 /// A proposal that was not answered is made again after this time.
 const PROPOSAL_REPEAT: Duration = Duration::from_millis(1_000);
+/// The same while the guest is stopped until the record changes.
+const PROPOSAL_REPEAT_STOPPED: Duration = Duration::from_millis(100);
 
 /// What happened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +44,19 @@ pub enum Event {
     },
     /// What the newest record says.
     Record(Standing),
+    Goal(Goal),
+    /// The standby's program can end this session with both replicas good.
+    CanClose {
+        session: Session,
+    },
+    /// [`Action::CatchUp`] has succeeded. A failure comes as [`Event::Refused`].
+    CaughtUp {
+        session: Session,
+    },
+    /// [`Action::Load`] has succeeded.
+    Loaded {
+        session: Session,
+    },
     LinkUp,
     LinkDown,
     /// Something came from the standby.
@@ -100,6 +119,10 @@ pub enum Proposal {
     StandbyHolds,
     /// The standby's memory and replicas no longer count.
     StandbyLost,
+    /// The standby has loaded the stopped guest, and both replicas are alike.
+    HandOver,
+    /// No session is under way, and the other host's replicas have each acknowledged write.
+    Release,
 }
 
 /// What may leave the host.
@@ -124,6 +147,18 @@ pub enum Action {
     Capture {
         epoch: Epoch,
     },
+    /// The same, but the guest stays stopped until [`Action::Resume`].
+    CaptureLast {
+        epoch: Epoch,
+    },
+    /// Have all disks end writing ahead.
+    CatchUp,
+    /// Have the standby load this checkpoint into its QEMU.
+    Load {
+        epoch: Epoch,
+    },
+    /// Let the guest run again after [`Action::CaptureLast`].
+    Resume,
     /// Let the guest stand still for a moment: it writes more than is sent.
     Brake,
     /// What may leave from now on.
@@ -148,6 +183,10 @@ pub enum Phase {
     Protected,
     /// The standby is given up; output waits for the record.
     Parting,
+    /// The guest is stopped at its last checkpoint.
+    Closing,
+    /// Both replicas are alike. The guest waits for a record by which the standby does not hold its memory.
+    Releasing,
 }
 
 /// The engine. One thread owns it.
@@ -171,6 +210,8 @@ pub struct Primary {
     limits: PaceLimits,
     proposed: Option<(Proposal, Instant)>,
     standing: Standing,
+    goal: Goal,
+    closing: Closing,
 }
 
 impl Primary {
@@ -193,6 +234,8 @@ impl Primary {
             limits,
             proposed: None,
             standing: Standing::MayStart,
+            goal: Goal::Protect,
+            closing: Closing::default(),
         }
     }
 
@@ -234,6 +277,10 @@ impl Primary {
         match event {
             Event::Wanted { session } => self.wanted = session,
             Event::Record(standing) => self.standing = standing,
+            Event::Goal(goal) => self.goal = goal,
+            Event::CanClose { session } => self.closing.is_possible |= self.session == Some(session),
+            Event::CaughtUp { session } => self.reach(session, Stage::CatchingUp, Stage::CaughtUp),
+            Event::Loaded { session } => self.reach(session, Stage::Loading, Stage::Loaded),
             Event::LinkUp => {
                 // A new one: what was under way on the last one is lost, whether or not its end was seen.
                 self.give_up(out);
@@ -274,9 +321,10 @@ impl Primary {
         }
         match self.phase {
             Phase::Filling => self.phase = Phase::Joining,
-            Phase::Joining | Phase::Protected => {}
-            Phase::Off | Phase::Parting => return,
+            Phase::Joining | Phase::Protected | Phase::Closing => {}
+            Phase::Off | Phase::Parting | Phase::Releasing => return,
         }
+        self.closing.captured_at = now;
         self.running = epoch.next();
         self.pace.captured(now, pause);
     }
@@ -291,7 +339,7 @@ impl Primary {
     ) {
         self.heard = now;
         self.opened |= self.session == Some(session);
-        let holds_output = matches!(self.phase, Phase::Joining | Phase::Protected);
+        let holds_output = matches!(self.phase, Phase::Joining | Phase::Protected | Phase::Closing);
         let is_known = epoch < self.running && epoch >= self.confirmed && epoch != Epoch::NONE;
         if self.session != Some(session) || !holds_output || !is_known || now.since(echo) > ECHO_AGE_MAX {
             return;
@@ -307,10 +355,11 @@ impl Primary {
     /// Ends the session. If output is held by now, a record has to come first before any more of it leaves.
     fn give_up(&mut self, out: &mut Vec<Action>) {
         let next = match self.phase {
-            Phase::Off | Phase::Parting => return,
+            Phase::Off | Phase::Parting | Phase::Releasing => return,
+            Phase::Closing if self.closing.stage >= Stage::CaughtUp => Phase::Releasing,
             // A first pause that is under way counts as past: disks may have begun to write ahead.
             Phase::Filling if !self.capturing => Phase::Off,
-            Phase::Filling | Phase::Joining | Phase::Protected => Phase::Parting,
+            Phase::Filling | Phase::Joining | Phase::Protected | Phase::Closing => Phase::Parting,
         };
         self.phase = next;
         self.session = None;
@@ -332,30 +381,40 @@ impl Primary {
                 out.push(Action::Release(Output::Through(Epoch::NONE)));
                 self.part(now, out);
             }
+            Phase::Off if self.goal == Goal::Release => self.propose(now, Proposal::Release, out),
             Phase::Off => self.begin(now, out),
             Phase::Filling | Phase::Joining | Phase::Protected => {
-                if self.wanted.is_none() {
+                if self.wanted.is_none() || self.must_break_off() {
                     self.give_up(out);
                     return;
                 }
                 self.join(now, out);
                 self.capture(now, out);
             }
-            Phase::Parting => self.part(now, out),
+            Phase::Closing => self.close(now, out),
+            Phase::Parting | Phase::Releasing => self.part(now, out),
         }
     }
 
     fn part(&mut self, now: Instant, out: &mut Vec<Action>) {
+        let are_alike = self.phase == Phase::Releasing;
         match self.standing {
+            Standing::MayGoOn if are_alike => self.propose(now, Proposal::Release, out),
+            Standing::MayStart if are_alike => self.run_freely(out),
             Standing::MayGoOn | Standing::MayStart => self.propose(now, Proposal::StandbyLost, out),
             // A pause may have answered flushes early. The caller reports the end of the pause when they are done.
-            Standing::Nothing if !self.capturing && !self.braking => {
-                self.phase = Phase::Off;
-                self.proposed = None;
-                out.push(Action::Release(Output::Free));
-            }
+            Standing::Nothing if !self.capturing && !self.braking => self.run_freely(out),
             // What is held stays held: the guest goes on elsewhere, without it.
             Standing::Nothing | Standing::Everything => {}
+        }
+    }
+
+    fn run_freely(&mut self, out: &mut Vec<Action>) {
+        self.phase = Phase::Off;
+        self.proposed = None;
+        out.push(Action::Release(Output::Free));
+        if std::mem::take(&mut self.closing).stage != Stage::Open {
+            out.push(Action::Resume);
         }
     }
 
@@ -368,6 +427,7 @@ impl Primary {
         self.phase = Phase::Filling;
         self.session = Some(session);
         self.opened = false;
+        self.closing = Closing::default();
         self.filled = false;
         self.braking = false;
         self.running = Epoch::FIRST;
@@ -397,11 +457,15 @@ impl Primary {
         let first = self.phase == Phase::Filling && self.opened && self.filled;
         // Not after a session that has just been given up: nobody would take that checkpoint, and output would wait for it.
         let more = matches!(self.phase, Phase::Joining | Phase::Protected);
-        if !self.capturing && (first || more && self.pace.is_due(now, unconfirmed)) {
+        if self.must_close() {
+            self.capture_to_close(now, out);
+        } else if !self.capturing && (first || more && self.pace.is_due(now, unconfirmed)) {
             self.capturing = true;
             out.push(Action::Capture { epoch: self.running });
         }
-        if more && !self.capturing && !self.braking && self.pace.is_ahead(now, unconfirmed) {
+        // A session that closes has only one checkpoint on its way.
+        let behind = unconfirmed + u64::from(self.must_close());
+        if more && !self.capturing && !self.braking && self.pace.is_ahead(now, behind) {
             self.braking = true;
             out.push(Action::Brake);
         }
@@ -413,7 +477,8 @@ impl Primary {
     }
 
     fn propose(&mut self, now: Instant, proposal: Proposal, out: &mut Vec<Action>) {
-        let waits = self.proposed.is_some_and(|(made, at)| made == proposal && now.since(at) < PROPOSAL_REPEAT);
+        let repeat = if self.closing.stage == Stage::Open { PROPOSAL_REPEAT } else { PROPOSAL_REPEAT_STOPPED };
+        let waits = self.proposed.is_some_and(|(made, at)| made == proposal && now.since(at) < repeat);
         if !waits {
             self.proposed = Some((proposal, now));
             out.push(Action::Propose(proposal));

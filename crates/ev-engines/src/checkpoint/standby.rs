@@ -52,6 +52,11 @@ pub enum StandbyEvent {
         session: Session,
         epoch: Epoch,
     },
+    /// No epoch follows this one, and the active side asks for it to be loaded.
+    Load {
+        session: Session,
+        epoch: Epoch,
+    },
     /// Memory or a disk failed here: nothing can be continued from this host.
     Failed,
     /// The record names this host active and tells it to go on from memory.
@@ -79,6 +84,10 @@ pub enum StandbyAction {
     /// Tell the active side that this session can't go on.
     Refuse {
         session: Session,
+    },
+    /// Load the guest into the waiting QEMU, and leave it stopped. Memory and disks hold exactly this epoch.
+    Load {
+        epoch: Epoch,
     },
     /// Drop what is staged beyond this epoch, and let the guest go on from it: memory and disks hold exactly it.
     GoOn {
@@ -145,6 +154,7 @@ pub struct Standby {
     applied_disks: BTreeMap<DiskId, Epoch>,
     applied_memory: Epoch,
     confirmed: Epoch,
+    load_wanted: Option<Epoch>,
     taking: Taking,
 }
 
@@ -161,6 +171,7 @@ impl Default for Standby {
             applied_disks: BTreeMap::new(),
             applied_memory: Epoch::NONE,
             confirmed: Epoch::NONE,
+            load_wanted: None,
             taking: Taking::No,
         }
     }
@@ -216,17 +227,28 @@ impl Standby {
             StandbyEvent::MemoryApplied { session, epoch } if self.session == Some(session) => {
                 self.applied_memory = epoch.max(self.applied_memory);
             }
+            StandbyEvent::Load { session, epoch } if self.is_current(session) => self.load_wanted = Some(epoch),
             StandbyEvent::Failed => self.fail(out),
             StandbyEvent::TakeOver => self.take_over(),
             StandbyEvent::Begin { .. }
             | StandbyEvent::Clock { .. }
+            | StandbyEvent::Load { .. }
             | StandbyEvent::MemoryStaged { .. }
             | StandbyEvent::DiskStaged { .. }
             | StandbyEvent::DiskApplied { .. }
             | StandbyEvent::MemoryApplied { .. } => {}
         }
         self.confirm(out);
+        if self.load_wanted == Some(self.decided) && self.is_applied() {
+            self.load_wanted = None;
+            out.push(StandbyAction::Load { epoch: self.decided });
+        }
         self.go_on(out);
+    }
+
+    fn is_applied(&self) -> bool {
+        let is_on = |disk| self.applied_disks.get(disk).copied() >= Some(self.decided);
+        self.disks.iter().all(is_on) && self.applied_memory >= self.decided
     }
 
     fn is_current(&self, session: Session) -> bool {
@@ -319,11 +341,10 @@ impl Standby {
         if self.taking != Taking::Over {
             return;
         }
-        let disks = self.disks.iter().all(|disk| self.applied_disks.get(disk).copied() >= Some(self.decided));
         if self.decided == Epoch::NONE {
             self.taking = Taking::Done;
             out.push(StandbyAction::CannotGoOn);
-        } else if disks && self.applied_memory >= self.decided {
+        } else if self.is_applied() {
             self.taking = Taking::Done;
             out.push(StandbyAction::GoOn { epoch: self.decided });
         }

@@ -326,3 +326,32 @@ fn a_standby_whose_disk_hangs_gives_up_its_role_so_that_output_leaves_without_it
     assert_eq!(tell(&mut engine, clock(9_970)), refused);
     assert_eq!(tell(&mut engine, clock(10_000)), [], "the session is over");
 }
+
+/// The guest has been stopped for a move since 50 ms.
+fn stopped() -> Primary {
+    let mut engine = protected();
+    assert_eq!(step(&mut engine, 41, Event::Goal(Goal::HandOver)), [], "the standby may be of an earlier release");
+    assert_eq!(step(&mut engine, 42, Event::CanClose { session: SESSION }), [Action::CaptureLast { epoch: Epoch(2) }]);
+    assert_eq!(step(&mut engine, 50, Event::Captured { epoch: Epoch(2), pause: PAUSE }), []);
+    engine
+}
+
+#[test]
+fn a_stopped_guest_resumes_if_its_standby_answers_and_never_confirms_the_last_checkpoint() {
+    let mut engine = stopped();
+    assert_eq!(step(&mut engine, 11_000, Event::Heard), [Action::End, Action::Propose(Proposal::StandbyLost)]);
+    let resumed = step(&mut engine, 11_010, Event::Record(Standing::Nothing));
+    assert_eq!(resumed, [Action::Release(Output::Free), Action::Resume]);
+}
+
+#[test]
+fn after_a_proposed_hand_over_the_guest_resumes_only_under_a_record_without_the_memory() {
+    let mut engine = stopped();
+    assert_eq!(step(&mut engine, 55, confirm(2, 50)).last(), Some(&Action::CatchUp));
+    assert_eq!(step(&mut engine, 60, Event::CaughtUp { session: SESSION }), [Action::Load { epoch: Epoch(2) }]);
+    assert_eq!(step(&mut engine, 70, Event::Loaded { session: SESSION }), [Action::Propose(Proposal::HandOver)]);
+    assert_eq!(step(&mut engine, 80, Event::LinkDown), [Action::End, Action::Propose(Proposal::Release)]);
+    assert_eq!(step(&mut engine, 200, Event::Tick), [Action::Propose(Proposal::Release)]);
+    let resumed = step(&mut engine, 210, Event::Record(Standing::MayStart));
+    assert_eq!(resumed, [Action::Release(Output::Free), Action::Resume]);
+}
