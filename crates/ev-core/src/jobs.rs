@@ -78,6 +78,7 @@ pub fn look(job: &Job, state: &PoolState, reports: &Reports, now_unix_ms: u64) -
         JobKind::Switch { host } if vm.authority.active == Some(*host) => {
             arrived((job, vm), *host, state, reports, age_ms)
         }
+        JobKind::Switch { host } if vm.moving.is_some() => moves::look(vm, *host, state, reports),
         JobKind::Switch { .. } => {
             Look::Failed("another request has moved the VM meanwhile: ev event-list shows which one".to_owned())
         }
@@ -183,6 +184,9 @@ fn stood_still(report: Option<&AmReport>) -> String {
 fn protected(vm: &Vm, level: u8, state: &PoolState, reports: &Reports) -> Look {
     if vm.level.number() != level {
         return Look::Failed(format!("it is at level {} now", vm.level.number()));
+    }
+    if vm.authority.closing {
+        return under_way("its checkpoints are being ended");
     }
     let has_disks = vm.hosts.iter().all(|host| vm.authority.holds_all_good(*host));
     let has_memory = level < 3 || vm.authority.memory.is_some() || vm.authority.power == Power::Off;
@@ -305,6 +309,7 @@ mod tests {
             troubles: Vec::new(),
             addresses: Vec::new(),
             inside: None,
+            qemu: None,
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         }

@@ -19,6 +19,7 @@ pub mod moves;
 pub mod notify;
 pub mod pool;
 pub mod processor;
+pub mod qemu_versions;
 pub mod reserve;
 pub mod scrub;
 pub mod snapshots;

@@ -4,12 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::authority::AuthorityChange;
 use crate::availability::master::FolderView;
 use crate::candidacy::{LinkSpeed, LinkVerdict, Obstacle, Question, link_verdict, obstacles};
+use crate::checkpoint::Goal;
+use crate::features::FeatureLevel;
 use crate::forecast::Now;
 use crate::ids::{HostId, StorageId, VmId};
 use crate::move_cost::MoveCost;
-use crate::pool::{Member, Stage};
+use crate::pool::{Command, Member, PoolState, Stage};
 use crate::reserve::{self, Newcomer};
 use crate::vm::{Level, Vm};
 
@@ -26,6 +29,10 @@ pub struct HostFacts {
     pub link: Option<LinkSpeed>,
     /// VMs whose Availability Manager on this host is too old for moves. It was started before Evenkeel was upgraded.
     pub old_managers: BTreeSet<VmId>,
+    /// VMs whose Availability Manager on this host refuses guests of an older QEMU, for the same reason.
+    pub needs_same_qemu: BTreeSet<VmId>,
+    /// The version of QEMU that runs each guest on this host.
+    pub guest_qemus: BTreeMap<VmId, String>,
 }
 
 /// The pool, as far as moves depend on it.
@@ -108,6 +115,29 @@ pub fn first_accepted<T, E>(
     Some(best.or_else(|why| answers.find_map(Result::ok).ok_or(why)))
 }
 
+/// The command that brings a guest to `to`, which holds its memory. The pool refuses it for a guest that must shut down.
+#[must_use]
+pub fn switch(state: &PoolState, vm: &Vm, to: HostId) -> Command {
+    if state.features >= FeatureLevel::CLOSED_SESSIONS && !vm.desired.is_off() {
+        return Command::VmMove { id: vm.id, to };
+    }
+    let change = AuthorityChange::Continue { host: to };
+    Command::VmAuthority { id: vm.id, if_generation: vm.authority.generation, change }
+}
+
+/// What the active host must do with the VM's session of checkpoints.
+#[must_use]
+pub fn goal(vm: &Vm) -> Goal {
+    let leaves = vm.moving.is_some_and(|moving| moving.hands_over && vm.authority.active != Some(moving.to));
+    if vm.authority.closing {
+        Goal::Release
+    } else if leaves && !vm.desired.is_off() {
+        Goal::HandOver
+    } else {
+        Goal::Protect
+    }
+}
+
 /// Decides how a running VM gets to the host `to`.
 ///
 /// # Errors
@@ -162,6 +192,7 @@ impl<'a> Situation<'a> {
             partner_memory_mib: there.and_then(|there| there.memory_mib),
             home_available_mib: home.and_then(|home| home.available_mib),
             partner_available_mib: there.and_then(|there| there.available_mib),
+            guest_qemu: home.and_then(|home| home.guest_qemus.get(&vm.id)).map(String::as_str),
         }
     }
 
@@ -188,6 +219,11 @@ impl<'a> Situation<'a> {
     }
 
     fn old_manager(&self, vm: &Vm, target: &Member) -> Option<MoveObstacle> {
+        let installed = || Some(self.now.state.members.get(&vm.authority.active?)?.qemu_version.as_str());
+        let is_other = self.question(vm, vm.level, target).guest_qemu.or_else(installed) != Some(&target.qemu_version);
+        if is_other && self.hosts.get(&target.id).is_some_and(|facts| facts.needs_same_qemu.contains(&vm.id)) {
+            return Some(MoveObstacle::OldManager { host: target.name.clone(), vm: vm.id });
+        }
         // Every Availability Manager can send the memory of a guest at Level 3.
         if vm.level == Level::System {
             return None;

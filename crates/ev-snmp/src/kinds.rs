@@ -155,6 +155,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     158 GuestsEmulated "VMs run on a host without KVM."
     159 SnapshotsLacking "A host lacks copies of snapshots."
     160 HostRunsTwice "Two machines send heartbeats as one host."
+    161 MachineTypeOld "QEMU will drop the machine type of a VM."
 }
 
 /// The number of the notification that tells of an event.

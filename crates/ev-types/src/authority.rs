@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId};
 
 /// Whether the guest is to run, and since which record.
@@ -57,6 +58,9 @@ pub struct Authority {
     /// How the guest comes to life under the present `since`.
     #[serde(default)]
     pub origin: Origin,
+    /// Checkpoints are no longer wanted, and the active host has not ended them yet. Until it has, the rules of Level 3 hold.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub closing: bool,
 }
 
 impl Default for Authority {
@@ -70,6 +74,7 @@ impl Default for Authority {
             good: BTreeMap::new(),
             memory: None,
             origin: Origin::Boot,
+            closing: false,
         }
     }
 }
@@ -113,4 +118,18 @@ pub enum AuthorityChange {
     /// (Level 3) The guest goes on on `host` from its memory. No lease is waited for: what the old active host lets out
     /// after its last confirmed checkpoint, it would let out only after `host` had confirmed it.
     Continue { host: HostId },
+    /// Like `Continue`, but all replicas stay good. Only the active host proposes it: the guest is stopped there, both replicas are
+    /// alike, and `host` has loaded the guest.
+    HandOver { host: HostId },
+    /// The active host has ended its checkpoints. Nobody holds the guest's memory, and all replicas stay good.
+    MemoryReleased,
+}
+
+impl AuthorityChange {
+    /// The feature level that the pool must have.
+    #[must_use]
+    pub fn needs(&self) -> FeatureLevel {
+        let closes = matches!(self, Self::HandOver { .. } | Self::MemoryReleased);
+        if closes { FeatureLevel::CLOSED_SESSIONS } else { FeatureLevel::FIRST }
+    }
 }

@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 ///   return of a VM to a snapshot.
 /// - 9 (2026-12): processor models with a version and features, and their change, replicas that are kept until another
 ///   copy is proved, hosts that leave only when their VMs run elsewhere, a way out of a failed return to a snapshot,
-///   snapshots that are fetched again or taken without freezing, proxies, offloads of NICs, disks that grow, and
-///   further devices.
+///   snapshots that are fetched again or taken without freezing, proxies, offloads of NICs, disks that grow,
+///   further devices, moves that keep both replicas good, and the change of a machine type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -133,6 +133,12 @@ impl FeatureLevel {
     pub const GROWING_DISKS: Self = Self(9);
     /// VMs have another disk controller, Realtek's network adapters, Secure Boot, a TPM, a watchdog, or the timers of Hyper-V.
     pub const EXTRA_DEVICES: Self = Self(9);
+    /// A move, a switch and the end of Level 3 keep both replicas good.
+    pub const CLOSED_SESSIONS: Self = Self(9);
+    /// A standby can have a newer QEMU than the guest. No command needs this level.
+    pub const NEWER_STANDBYS: Self = Self(9);
+    /// A VM can get another machine type.
+    pub const MACHINE_TYPES: Self = Self(9);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(9);

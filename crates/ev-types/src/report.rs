@@ -288,6 +288,9 @@ pub struct Level3Report {
     /// here. `None`: it was started here.
     #[serde(default)]
     pub blackout_us: Option<u64>,
+    /// Why the host to which the VM moves has not loaded the guest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub not_loaded: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<MemoryProgress>,
 }
@@ -310,6 +313,7 @@ impl Level3Report {
             lag_median_us: 0,
             last_end: None,
             blackout_us: None,
+            not_loaded: None,
             memory: None,
         }
     }
@@ -356,6 +360,9 @@ pub struct AmReport {
     pub disks: Vec<DiskReport>,
     /// Accelerator of the running guest: `kvm` or `tcg`.
     pub accelerator: Option<String>,
+    /// The version of QEMU that runs the guest, whatever is installed by now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qemu: Option<String>,
     /// Of a guest that runs here and whose memory is sent: at Level 3, and while it moves.
     #[serde(default)]
     pub level3: Option<Level3Report>,

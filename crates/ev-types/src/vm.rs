@@ -341,6 +341,9 @@ pub struct Moving {
     pub to: HostId,
     #[serde(default, skip_serializing_if = "is_default")]
     pub way: MoveWay,
+    /// The pool accepts a `HandOver` from the active host.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hands_over: bool,
 }
 
 /// The host that a VM at level 0 ran on before its last move. It keeps its old disks for a while.
@@ -399,6 +402,9 @@ pub struct Vm {
     /// The processor model that it has from its next start on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next_cpu_model: Option<String>,
+    /// The machine type that it has from its next start on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_machine: Option<String>,
     /// Disks that it had before, and whose files its hosts keep or delete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_disks: Vec<RemovedDisk>,
@@ -456,9 +462,15 @@ impl Vm {
         boots.flat_map(Boot::library_files).chain(devices.filter_map(|devices| devices.driver_cd.as_ref())).collect()
     }
 
-    /// Whether the guest's memory is sent to the other host: at level 3, and for a move until the guest runs there.
+    /// Whether the guest's memory is sent to the other host: while that is wanted, and until the active host has ended it.
     #[must_use]
     pub fn sends_memory(&self) -> bool {
+        self.wants_checkpoints() || self.authority.closing
+    }
+
+    /// True at level 3, and for a move until the guest runs on the new host.
+    #[must_use]
+    pub fn wants_checkpoints(&self) -> bool {
         let is_for_move = |moving: Moving| moving.way == MoveWay::Memory && self.authority.active != Some(moving.to);
         self.level == Level::System || self.moving.is_some_and(is_for_move)
     }

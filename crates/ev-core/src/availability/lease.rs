@@ -123,6 +123,7 @@ mod tests {
             troubles: Vec::new(),
             addresses: Vec::new(),
             inside: None,
+            qemu: None,
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         };

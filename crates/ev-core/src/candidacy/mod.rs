@@ -33,6 +33,8 @@ pub struct Question<'a> {
     /// Memory that could be had now: on the host that the VM lives on, and on the partner, if they have told.
     pub home_available_mib: Option<u64>,
     pub partner_available_mib: Option<u64>,
+    /// The version of QEMU that runs the guest, if it is reported. It is older than its host's after an upgrade.
+    pub guest_qemu: Option<&'a str>,
 }
 
 /// One reason against it, with what to do.
@@ -65,7 +67,7 @@ pub enum Obstacle {
     )]
     ProcessorLacks { host: String, missing: String },
     #[error(
-        "{host} has QEMU {theirs}, and the VM's host has QEMU {ours}. Level 3 and moves need the same version on both hosts: upgrade the older one"
+        "{host} has QEMU {theirs}, and the VM uses QEMU {ours}. Level 3 and moves need the same version or a newer one: upgrade QEMU on {host}"
     )]
     OtherQemu { host: String, theirs: String, ours: String },
     #[error(
@@ -163,18 +165,19 @@ pub fn obstacles(question: &Question<'_>, state: &PoolState) -> Vec<Obstacle> {
         found.push(Obstacle::PartnerDown(partner.name.clone()));
     }
     found.extend(storage::storage_obstacles(question, state));
-    if !partner.machines.contains(&vm.config.machine) {
+    let mut machines = std::iter::once(&vm.config.machine).chain(&vm.next_machine);
+    if let Some(machine) = machines.find(|machine| !partner.machines.contains(*machine)) {
         found.push(Obstacle::MachineMissing {
             host: partner.name.clone(),
             version: partner.qemu_version.clone(),
-            machine: vm.config.machine.clone(),
+            machine: machine.clone(),
         });
     }
     found.extend(model_obstacle(vm, level, partner));
     if let Some(home) = home {
         found.extend(processor_obstacles(vm, home, partner));
         if level == Level::System {
-            found.extend(memory_obstacles(vm, home, partner));
+            found.extend(memory_obstacles(question, home));
         }
     }
     if level == Level::System {
@@ -263,14 +266,16 @@ fn free_memory_obstacle(
     Some(Obstacle::NoMemoryFree { host: host.name.clone(), available_mib, needed_mib, purpose })
 }
 
-/// What keeps a guest from going on from its memory on the other host, in either direction.
-fn memory_obstacles(vm: &Vm, home: &Member, partner: &Member) -> Vec<Obstacle> {
+/// What keeps a guest from going on from its memory on the other host.
+fn memory_obstacles(question: &Question<'_>, home: &Member) -> Vec<Obstacle> {
+    let Question { vm, partner, guest_qemu, .. } = *question;
+    let ours = guest_qemu.unwrap_or(&home.qemu_version);
     let mut found = Vec::new();
-    if home.qemu_version != partner.qemu_version {
+    if !crate::qemu_versions::can_continue(&partner.qemu_version, ours) {
         found.push(Obstacle::OtherQemu {
             host: partner.name.clone(),
             theirs: partner.qemu_version.clone(),
-            ours: home.qemu_version.clone(),
+            ours: ours.to_owned(),
         });
     }
     for host in [home, partner] {

@@ -20,6 +20,7 @@ fn cpu(flags: &[&str]) -> CpuFacts {
 
 fn question<'a>(state: &'a PoolState, level: Level, partner: &'a Member) -> Question<'a> {
     Question {
+        guest_qemu: None,
         vm: state.vm(1),
         level,
         partner,
@@ -47,9 +48,10 @@ fn host(state: &mut PoolState, id: HostId) -> &mut Member {
 #[test]
 fn level_3_asks_more_of_both_hosts() {
     assert_eq!(at_level_3(|_| {}), []);
-    let other = at_level_3(|state| host(state, H2).qemu_version = "10.0.2".to_owned());
+    assert_eq!(at_level_3(|state| host(state, H2).qemu_version = "10.0.2".to_owned()), []);
+    let other = at_level_3(|state| host(state, H1).qemu_version = "10.0.2".to_owned());
     assert!(
-        matches!(&other[..], [Obstacle::OtherQemu { theirs, ours, .. }] if theirs == "10.0.2" && ours == "7.2.0"),
+        matches!(&other[..], [Obstacle::OtherQemu { theirs, ours, .. }] if theirs == "7.2.0" && ours == "10.0.2"),
         "{other:?}"
     );
     for id in [H1, H2] {

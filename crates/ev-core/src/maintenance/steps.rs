@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::plan::{Wanted, Way, plan};
-use crate::authority::{AuthorityChange, Power};
+use crate::authority::Power;
 use crate::forecast::Now;
 use crate::ids::{HostId, VmId};
 use crate::moves::{Room, Situation, Transfer, transfer};
 use crate::pool::{
     Command, Exit, Job, JobEnd, JobKind, Maintenance, MaintenanceChange, PoolState, Purpose, Stage, needs_host,
 };
+use crate::qemu_versions::one_way_note;
 use crate::time::Instant;
 use crate::vm::{Desired, Level, Vm};
 
@@ -232,11 +233,11 @@ impl Steps {
         }
         let keeps_running = |vm: &&Vm| {
             let found = transfer(situation, vm, host, Room::ForAllVms);
-            matches!(found, Ok(Transfer::AtOnce | Transfer::SendsMemory(_)))
+            matches!(found, Ok(Transfer::AtOnce | Transfer::SendsMemory(_))) && one_way_note(state, vm, host).is_none()
         };
         for id in known.vms.keys().filter(|id| state.device_job(**id).is_none()) {
             let vm = state.vms.get(id).filter(|vm| vm.authority.power != Power::Off && vm.moving.is_none());
-            out.extend(vm.filter(keeps_running).map(|vm| begin_move(vm, host)));
+            out.extend(vm.filter(keeps_running).map(|vm| begin_move(state, vm, host)));
             out.push(Command::Maintenance { host, change: MaintenanceChange::Settled { vm: *id } });
         }
     }
@@ -272,16 +273,14 @@ fn move_of(unix_ms: u64, state: &PoolState, known: &Maintenance, vm: &Vm, to: Ho
     let failed: Vec<&JobEnd> = moves.iter().filter_map(|job| job.end.as_ref()).filter(|end| !end.is_done).collect();
     match failed.last() {
         Some(end) if failed.len() >= MOVES_MAX => Need::AnotherWay(end.text.clone()),
-        Some(_) | None => Need::Step(Box::new(begin_move(vm, to))),
+        Some(_) | None => Need::Step(Box::new(begin_move(state, vm, to))),
     }
 }
 
-fn begin_move(vm: &Vm, to: HostId) -> Command {
+fn begin_move(state: &PoolState, vm: &Vm, to: HostId) -> Command {
     let id = vm.id;
     let (kind, begin) = if vm.authority.memory == Some(to) {
-        let change = AuthorityChange::Continue { host: to };
-        let begin = Command::VmAuthority { id, if_generation: vm.authority.generation, change };
-        (JobKind::Switch { host: to }, begin)
+        (JobKind::Switch { host: to }, crate::moves::switch(state, vm, to))
     } else {
         (JobKind::Move { to }, Command::VmMove { id, to })
     };

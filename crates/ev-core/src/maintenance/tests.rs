@@ -390,7 +390,7 @@ fn a_host_whose_vm_cannot_move_stays_and_says_why() {
     for _ in 0..10 {
         world.pass(1, false);
     }
-    let why = "vm2 can't leave, because the link broke";
+    let why = "vm1 can't leave, because the link broke";
     assert!(world.state.jobs.values().any(|job| job.end.as_ref().is_some_and(|end| end.text == why)));
     assert_ne!(world.state.stage_of(H1), Some(Stage::Out));
     assert_eq!(world.hosts_of()[2], Some(H1), "the VM that was shut down for it runs again");
@@ -568,4 +568,15 @@ fn a_step_that_arrives_after_the_end_of_the_maintenance_shuts_no_vm_down() {
     let change = MaintenanceChange::EndGuest { vm: vm_id(3), by_force: false };
     world.state.must(Command::Maintenance { host: H1, change });
     assert_eq!(world.state.vm(3).desired, Desired::Running);
+}
+
+#[test]
+fn vms_do_not_return_to_a_host_whose_newer_qemu_they_could_not_leave() {
+    let mut world = World::new();
+    world.begin(HOW, Wanted::default());
+    world.pass_often(5, 1);
+    world.state.members.get_mut(&H1).unwrap().qemu_version = "10.0.2".to_owned();
+    world.end();
+    world.pass_often(40, 10);
+    assert_eq!((&world.hosts_of()[..2], world.state.stage_of(H1)), (&[Some(H2); 2][..], None));
 }

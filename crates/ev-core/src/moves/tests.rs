@@ -172,3 +172,13 @@ fn an_unprotected_vm_does_not_move_into_the_memory_that_protected_vms_need() {
     pool.state.settings.memory_reserve = false;
     assert!(pool.ask(3).is_ok());
 }
+
+#[test]
+fn an_availability_manager_of_an_earlier_release_takes_no_guest_of_an_older_qemu() {
+    let mut pool = Pool::new();
+    pool.facts(H2).needs_same_qemu = [vm_id(2)].into();
+    assert!(matches!(pool.ask(2), Ok(Transfer::SendsMemory(_))));
+    pool.state.members.get_mut(&H2).unwrap().qemu_version = "10.0.2".to_owned();
+    assert!(matches!(pool.ask(2), Ok(Transfer::Restart(MoveObstacle::OldManager { .. }))));
+    assert!(matches!(pool.ask(3), Ok(Transfer::SendsMemory(_))));
+}

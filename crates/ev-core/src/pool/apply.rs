@@ -12,7 +12,7 @@ use super::state::{PoolInfo, PoolState};
 use super::vms::compared::Compared;
 use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;
-use crate::vm::{MoveWay, Moving};
+use crate::vm::MoveWay;
 
 impl PoolState {
     /// Applies one command. A refused one changes nothing.
@@ -119,8 +119,8 @@ impl PoolState {
             Command::VmDevices { id, devices } => self.set_devices(id, devices),
             Command::VmHardware { id, change } => self.change_hardware(unix_ms, id, change),
             Command::VmPlace { id, level, hosts } => self.place(unix_ms, id, level, hosts),
-            Command::VmMove { id, to } => self.begin_move(id, Moving { to, way: MoveWay::Memory }),
-            Command::VmMoveByRestart { id, to } => self.begin_move(id, Moving { to, way: MoveWay::Restart }),
+            Command::VmMove { id, to } => self.begin_move(id, to, MoveWay::Memory),
+            Command::VmMoveByRestart { id, to } => self.begin_move(id, to, MoveWay::Restart),
             Command::VmRelease { id, host, if_generation } => self.release_replicas(id, host, if_generation),
             Command::VmMoveEnd { id } => self.end_move(unix_ms, id),
             Command::VmAuthority { id, if_generation, change } => {

@@ -16,12 +16,13 @@
 //!   None ───────────────────────────────► Some(host) ── Continue{host}: active, and the only good replicas
 //!    ▲                                        │
 //!    └────────────────────────────────────────┘
-//!      StandbyLost, ReplicaLost of that host: memory and replicas at once; Start, Ended, another level
+//!      StandbyLost, ReplicaLost of that host: memory and replicas at once; Start, Ended
+//!      MemoryReleased, HandOver: the active host has made both replicas alike, so both stay good
 //! ```
 //!
 //! While it is held, the standby's disks are those of the newest checkpoint and the active host's are ahead of them: nothing
-//! that was let out is missing there, but writes that were acknowledged to the guest may be. So whatever ends the
-//! guest's memory otherwise than by going on from it leaves only one side's replicas good.
+//! that was let out is missing there, but writes that were acknowledged to the guest may be. So a fault that ends
+//! the session leaves only one side's replicas good.
 //!
 //! Every allowed change raises the generation by one; a refused one changes nothing.
 
@@ -29,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::refusal::Refusal;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
+use crate::features::FeatureLevel;
 use crate::ids::{DiskId, HostId};
 use crate::vm::{Level, Vm};
 
@@ -40,6 +42,13 @@ pub(super) fn changed(vm: &Vm, change: &AuthorityChange) -> Result<Authority, Re
         AuthorityChange::MemoryHeld { host } => hold_memory(vm, &mut record, host)?,
         AuthorityChange::StandbyLost { host } => lose_standby(&mut record, host)?,
         AuthorityChange::Continue { host } => go_on(vm, &mut record, host)?,
+        // The move was cancelled.
+        AuthorityChange::HandOver { .. } if vm.moving.is_none() => return Err(Refusal::NotDesired),
+        AuthorityChange::HandOver { host } => {
+            go_on(vm, &mut record, host)?;
+            record.good.clone_from(&vm.authority.good);
+        }
+        AuthorityChange::MemoryReleased => (record.memory, record.closing) = (None, false),
         AuthorityChange::ReplicaGood { disk, host } => {
             if !vm.hosts.contains(&host) {
                 return Err(Refusal::NotAHostOfTheVm);
@@ -51,9 +60,11 @@ pub(super) fn changed(vm: &Vm, change: &AuthorityChange) -> Result<Authority, Re
         AuthorityChange::Revert { host } => revert(vm, &mut record, host)?,
     }
     record.generation = record.generation.next();
-    if let AuthorityChange::Start { .. } | AuthorityChange::Continue { .. } = change {
+    if let AuthorityChange::Start { .. } | AuthorityChange::Continue { .. } | AuthorityChange::HandOver { .. } = change
+    {
         record.power = Power::On { since: record.generation };
     }
+    record.closing &= record.power == vm.authority.power;
     record.standby = standby(&record, &vm.hosts);
     record.memory = memory(&record, vm);
     Ok(record)
@@ -61,7 +72,7 @@ pub(super) fn changed(vm: &Vm, change: &AuthorityChange) -> Result<Authority, Re
 
 /// Whether the host that holds the guest's memory may still go on from it.
 fn memory(record: &Authority, vm: &Vm) -> Option<HostId> {
-    let runs = vm.sends_memory() && record.power != Power::Off;
+    let runs = (vm.wants_checkpoints() || record.closing) && record.power != Power::Off;
     record
         .memory
         .filter(|host| runs && vm.hosts.contains(host) && record.active != Some(*host) && record.holds_all_good(*host))
@@ -109,6 +120,7 @@ fn lose_standby(record: &mut Authority, host: HostId) -> Result<(), Refusal> {
         good.remove(&host);
     }
     record.memory = record.memory.filter(|holder| *holder != host);
+    record.closing = false;
     Ok(())
 }
 
@@ -231,14 +243,17 @@ pub(super) fn standby(record: &Authority, hosts: &BTreeSet<HostId>) -> Option<Ho
 
 /// The record after the VM's level, hosts or move were changed: `vm` becomes `new`. Its generation rises in any case: an AM that holds an
 /// older level or older hosts is known to hold an older record, and a late copy of it can't undo the newer one.
-pub(super) fn placed(vm: &Vm, new: &Vm) -> Result<Authority, Refusal> {
+pub(super) fn placed(vm: &Vm, new: &Vm, features: FeatureLevel) -> Result<Authority, Refusal> {
     let mut record = vm.authority.clone();
     // The active host of a guest whose memory is sent may be ahead of the other one's disks, also before the memory is on record;
     // otherwise every replica that counts holds every acknowledged write. A last good one is ahead of nothing.
-    let was_ahead = vm.sends_memory() && !new.sends_memory();
+    let was_ahead = vm.sends_memory() && !new.wants_checkpoints();
     // A guest that moves at level 0 has no lease yet, so the other host must not start it before its AM knows of the higher level.
     let has_no_lease = vm.level == Level::Unprotected && new.level != Level::Unprotected;
-    let loses_others = (was_ahead || has_no_lease) && record.power != Power::Off;
+    let runs = record.power != Power::Off;
+    let is_mirrored = new.hosts == vm.hosts && vm.hosts.iter().all(|host| record.holds_all_good(*host));
+    record.closing = runs && was_ahead && is_mirrored && !has_no_lease && features >= FeatureLevel::CLOSED_SESSIONS;
+    let loses_others = (was_ahead || has_no_lease) && runs && !record.closing;
     let active = vm.authority.active;
     for host in vm.hosts.iter().filter(|host| loses_others && active != Some(**host)) {
         lose_standby(&mut record, *host).ok();

@@ -429,6 +429,7 @@ impl Command {
             Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
             Self::VmHardware { change, .. } => change.needs(),
+            Self::VmAuthority { change, .. } => change.needs(),
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,
             Self::VmRelease { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::Maintenance { change, .. } => change.needs(),
@@ -482,7 +483,6 @@ impl Command {
             | Self::VmPurge { .. }
             | Self::VmDesire { .. }
             | Self::VmPlace { .. }
-            | Self::VmAuthority { .. }
             | Self::DiskCompared { .. }
             | Self::EventAdd { .. }
             | Self::AlertRaise { .. }

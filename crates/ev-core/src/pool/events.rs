@@ -30,7 +30,7 @@ use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;
 use crate::ids::VmId;
 use crate::tolerant::or_default;
-use crate::vm::{MoveWay, Moving, Vm};
+use crate::vm::{MoveWay, Vm};
 use alerts::Severity;
 use event_kind::EventKind;
 use receivers::Way;
@@ -222,7 +222,7 @@ impl PoolState {
             }
             Command::VmAuthority { id, change, .. } => {
                 let vm = self.vms.get(id)?;
-                note(&vm.name, self.kind_of_change(vm, change))
+                note(&vm.name, self.kind_of_change(vm, change)?)
             }
             Command::Job { begin: Some(command), .. }
             | Command::JobStep { command: Some(command), .. }
@@ -277,12 +277,14 @@ impl PoolState {
         (lasts_longer && self.features >= FeatureLevel::RENEWAL_EVENTS).then_some(EventKind::WebAuthorityRenewed)
     }
 
-    fn kind_of_change(&self, vm: &Vm, change: &AuthorityChange) -> EventKind {
+    fn kind_of_change(&self, vm: &Vm, change: &AuthorityChange) -> Option<EventKind> {
         let disk_number = |disk| vm.config.place_of(disk).unwrap_or_default();
         let name = |host| self.member_name(host);
         let before = |host| vm.authority.active.filter(|active| *active != host).map(name);
-        let moves_to = |host, way| vm.moving == Some(Moving { to: host, way });
-        match change {
+        let moves_to = |host, way| vm.moving.is_some_and(|moving| (moving.to, moving.way) == (host, way));
+        let switches =
+            || self.move_job(vm.id).is_some_and(|(_, job)| matches!(job.kind, super::JobKind::Switch { .. }));
+        Some(match change {
             AuthorityChange::ReplicaLost { disk, host } => {
                 EventKind::ReplicaLost { disk: disk_number(*disk), host: name(*host) }
             }
@@ -294,9 +296,9 @@ impl PoolState {
                 Some(from) => EventKind::VmTakenOver { host: name(*host), from },
                 None => EventKind::VmStarted { host: name(*host) },
             },
-            AuthorityChange::Continue { host } => {
+            AuthorityChange::Continue { host } | AuthorityChange::HandOver { host } => {
                 let (host, from) = (*host, before(*host).unwrap_or_default());
-                if moves_to(host, MoveWay::Memory) {
+                if moves_to(host, MoveWay::Memory) && !switches() {
                     EventKind::VmMoved { host: name(host), from }
                 } else {
                     EventKind::VmContinued { host: name(host), from }
@@ -306,7 +308,8 @@ impl PoolState {
             AuthorityChange::StandbyLost { host } => EventKind::StandbyLost { host: name(*host) },
             AuthorityChange::Revert { host } => EventKind::VmReverted { host: name(*host) },
             AuthorityChange::Ended { clean } => EventKind::VmEnded { clean: *clean },
-        }
+            AuthorityChange::MemoryReleased => return None,
+        })
     }
 
     fn vm_name(&self, id: VmId) -> String {

@@ -219,7 +219,7 @@ impl PoolState {
     /// The job that moves a VM to another host.
     #[must_use]
     pub fn move_job(&self, vm: VmId) -> Option<(u64, &Job)> {
-        let is_it = |job: &Job| job.vm == Some(vm) && matches!(job.kind, JobKind::Move { .. });
+        let is_it = |job: &Job| job.vm == Some(vm) && matches!(job.kind, JobKind::Move { .. } | JobKind::Switch { .. });
         self.open_jobs().find(|(_, job)| is_it(job))
     }
 

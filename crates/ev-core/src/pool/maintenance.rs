@@ -198,10 +198,12 @@ impl PoolState {
         let host = match change {
             AuthorityChange::Start { host, .. }
             | AuthorityChange::Continue { host }
+            | AuthorityChange::HandOver { host }
             | AuthorityChange::MemoryHeld { host }
             | AuthorityChange::ReplicaGood { host, .. } => *host,
             AuthorityChange::Ended { .. }
             | AuthorityChange::Revert { .. }
+            | AuthorityChange::MemoryReleased
             | AuthorityChange::ReplicaLost { .. }
             | AuthorityChange::StandbyLost { .. } => return Ok(()),
         };

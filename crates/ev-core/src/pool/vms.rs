@@ -97,6 +97,7 @@ impl PoolState {
             good,
             memory: None,
             origin: Origin::Boot,
+            closing: false,
         };
         let vm = Vm {
             id,
@@ -111,6 +112,7 @@ impl PoolState {
             reverting: None,
             next_size: None,
             next_cpu_model: None,
+            next_machine: None,
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,
@@ -274,7 +276,7 @@ impl PoolState {
         check_not_reverting(vm)?;
         // A move ends with it: the VM may have left the hosts between which it moved.
         let mut new = Vm { level, hosts, moving: None, moved_from: None, ..vm.clone() };
-        new.authority = authority::placed(vm, &new)?;
+        new.authority = authority::placed(vm, &new, self.features)?;
         self.keep_replicas(vm, &mut new, KeptReplicas { unix_ms, why: LeftBy::Placement });
         new.place_removed_disks();
         self.place_snapshots(unix_ms, id, &new.hosts);
@@ -315,6 +317,8 @@ impl PoolState {
             | AuthorityChange::MemoryHeld { .. }
             | AuthorityChange::StandbyLost { .. }
             | AuthorityChange::Continue { .. }
+            | AuthorityChange::HandOver { .. }
+            | AuthorityChange::MemoryReleased
             | AuthorityChange::ReplicaGood { .. } => {}
         }
         Ok(Outcome::Authority(vm.authority.clone()))

@@ -37,10 +37,12 @@ mod tests_memory;
 mod tests_past;
 #[cfg(test)]
 mod tests_wishes;
+mod wish;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::wish::Wish;
 use super::lease::HostLease;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
 use crate::ids::{DiskId, Generation, HostId};
@@ -118,6 +120,12 @@ pub enum Event {
     SwitchTo {
         host: HostId,
     },
+    /// The guest is stopped, both replicas are alike, and `host` has loaded the guest.
+    HandOver {
+        host: HostId,
+    },
+    /// The checkpoints have ended with both replicas alike. Wins over [`Event::HandOver`].
+    MemoryReleased,
     /// The answer to the last proposal; the record, if it changed, comes as [`Event::Vm`] or here.
     ProposalAnswered {
         record: Option<Authority>,
@@ -277,26 +285,6 @@ enum Past {
     Inherited { first_heard: Option<Generation> },
 }
 
-/// A change that a disk or the checkpoint engine asked for; the first in this order is proposed first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Wish {
-    StandbyLost(HostId),
-    Lost(DiskId, HostId),
-    SwitchTo(HostId),
-    Good(DiskId, HostId),
-    MemoryHeld(HostId),
-}
-
-impl Wish {
-    /// Whether it would let `host` be made active.
-    fn counts_on(self, host: HostId) -> bool {
-        match self {
-            Self::SwitchTo(on) | Self::Good(_, on) | Self::MemoryHeld(on) => on == host,
-            Self::StandbyLost(_) | Self::Lost(..) => false,
-        }
-    }
-}
-
 impl Keeper {
     /// `vm` is what the configuration file says, `started` what the durable marker says ([`Generation::NONE`]: nothing).
     #[must_use]
@@ -429,6 +417,8 @@ impl Keeper {
             Event::OwnDisks { failed } => self.own_disks_failed = failed,
             Event::DiskSetBack => self.disk_set_back = self.guest.alive_since().is_some(),
             Event::MemoryHeld { host } => self.wish(Wish::MemoryHeld(host)),
+            Event::HandOver { host } => self.wish(Wish::HandOver(host)),
+            Event::MemoryReleased => self.wish(Wish::MemoryReleased),
             Event::SwitchTo { host } => self.wish(Wish::SwitchTo(host)),
             Event::StandbyLost { host } => {
                 self.wishes.retain(|wish, _| !wish.counts_on(host));

@@ -74,12 +74,14 @@ impl Keeper {
         let grace_over = self.denied_since.is_some_and(|from| now.since(from) >= self.grace);
         let valid = self.lease_is_valid(now);
         let waits = self.first_lease_until.is_some_and(|until| now < until);
+        // An earlier process may have proposed a `HandOver`, which can still be committed.
+        let may_be_given = self.is_heir() && self.vm.moving.is_some();
         match self.guest {
             Guest::Running { .. } if !valid && !waits => {
                 self.guest = Guest::Pausing { since };
                 out.push(Action::Pause);
             }
-            Guest::Paused { .. } if valid => {
+            Guest::Paused { .. } if valid && !may_be_given => {
                 self.guest = Guest::Resuming { since };
                 out.push(Action::Resume);
             }
@@ -170,6 +172,8 @@ impl Keeper {
             }
             Wish::MemoryHeld(host) => hosts.contains(host) && record.memory != Some(*host),
             Wish::SwitchTo(host) => record.memory == Some(*host),
+            Wish::HandOver(host) => record.memory == Some(*host) && self.vm.moving.is_some(),
+            Wish::MemoryReleased => record.memory.is_some() || record.closing,
         });
         if !self.is_active() {
             self.wishes.clear();
@@ -221,6 +225,8 @@ impl Keeper {
             (Wish::Lost(_, lost), Some(host)) if lost == self.host => AuthorityChange::Continue { host },
             (Wish::Lost(disk, host), _) => AuthorityChange::ReplicaLost { disk, host },
             (Wish::SwitchTo(host), _) => AuthorityChange::Continue { host },
+            (Wish::HandOver(host), _) => AuthorityChange::HandOver { host },
+            (Wish::MemoryReleased, _) => AuthorityChange::MemoryReleased,
             (Wish::Good(disk, host), _) => AuthorityChange::ReplicaGood { disk, host },
             (Wish::MemoryHeld(host), _) => AuthorityChange::MemoryHeld { host },
         }

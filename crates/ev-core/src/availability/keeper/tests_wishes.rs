@@ -45,6 +45,7 @@ fn vm(generation: u64, good: &[HostId]) -> Vm {
         reverting: None,
         next_size: None,
         next_cpu_model: None,
+        next_machine: None,
         removed_disks: Vec::new(),
         moving: None,
         moved_from: None,

@@ -121,6 +121,12 @@ fn alerts_of_certificate(state: &PoolState, wanted: &mut Wanted) {
     }
 }
 
+fn old_machine(vm: &Vm, state: &PoolState) -> Option<AlertKind> {
+    let ends_with =
+        crate::qemu_versions::machine_ends_with(state, vm).filter(|_| state.features >= FeatureLevel::MACHINE_TYPES)?;
+    Some(AlertKind::MachineTypeOld { vm: vm.id, machine: vm.config.machine.clone(), ends_with })
+}
+
 fn alerts_of_processors(state: &PoolState, wanted: &mut Wanted) {
     for host in state.hosts() {
         let (features, vms) = processor::lost_features(state, host);
@@ -264,7 +270,7 @@ impl Master {
             let lacking = self.lacking(now, vm, state);
             let lacking = lacking.filter(|kind| !is_of_maintenance(kind, vm, state, wanted.unix_ms));
             let lacking = lacking.filter(|kind| !self.is_first_copy(now, kind, vm, state));
-            let causes = [self.failing(vm), self.refused_in_vain(vm.id, state), lacking];
+            let causes = [self.failing(vm), self.refused_in_vain(vm.id, state), lacking, old_machine(vm, state)];
             for kind in causes.into_iter().flatten().chain(self.troubles(vm, state)) {
                 wanted.add(&vm.name, kind);
             }

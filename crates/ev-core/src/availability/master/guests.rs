@@ -48,9 +48,10 @@ impl Master {
             }
             let change = match vm.authority.power {
                 Power::Off => self.start_of(now, vm, state),
-                Power::On { since } => {
-                    self.change_of_running(now, vm, since, state).or_else(|| self.arrival(now, vm, state))
-                }
+                Power::On { since } => self
+                    .change_of_running(now, vm, since, state)
+                    .or_else(|| self.arrival(now, vm, state))
+                    .or_else(|| self.end_of_old_session(vm)),
             };
             self.forget_refusal_of_other(vm.id, change.as_ref());
             if let Some(change) = change.filter(|_| !self.was_just_refused(now, vm.id)) {

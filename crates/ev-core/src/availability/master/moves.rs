@@ -1,7 +1,7 @@
 //! Moves of VMs to another host: when a guest continues there, and when a move is over.
 //!
 //! ```text
-//!   the disks are there ─► its memory is there ─► Continue ─► it runs there ─► its job is over ─► VmMoveEnd
+//!   the disks are there ─► its memory is there ─► HandOver ─► it runs there ─► its job is over ─► VmMoveEnd
 //!        │                      │                                                    ▲
 //!        └── held up for long, ─┴─ shut down or cancelled: it stays where it is ─────┘
 //! ```
@@ -48,9 +48,29 @@ impl Seen {
 }
 
 impl Master {
-    /// The guest continues on the host that it moves to, as soon as that one is ready. If it can't continue there, it starts from the disks there.
+    /// Whether the Availability Manager on this host is of a release that can't end a session with both replicas good.
+    fn cannot_close(&self, vm: &Vm, host: HostId) -> bool {
+        self.last_report(vm.id, host).is_some_and(|(_, report)| report.features < FeatureLevel::CLOSED_SESSIONS)
+    }
+
+    /// Such an Availability Manager would never report the end of its checkpoints.
+    pub(super) fn end_of_old_session(&self, vm: &Vm) -> Option<AuthorityChange> {
+        let active = vm.authority.active.filter(|active| vm.authority.closing && self.cannot_close(vm, *active))?;
+        let other = vm.hosts.iter().copied().find(|host| *host != active && !vm.authority.has_last_good(*host));
+        other.map(|host| AuthorityChange::StandbyLost { host })
+    }
+
+    /// Why the new host could not load the guest, if the old host says so. A second attempt would only stop the guest again.
+    fn failed_hand_over(&self, vm: &Vm) -> Option<String> {
+        let (_, report) = self.last_report(vm.id, vm.authority.active?)?;
+        let is_settled = report.generation == vm.authority.generation;
+        report.level3.as_ref().filter(|_| is_settled)?.not_loaded.clone()
+    }
+
+    /// The active host hands the guest over. If a program is too old for that, the guest continues on its new host as after a death.
     pub(super) fn arrival(&self, now: Instant, vm: &Vm, state: &PoolState) -> Option<AuthorityChange> {
-        let to = vm.moving.filter(|moving| moving.way == MoveWay::Memory)?.to;
+        let is_old = |moving: &Moving| !moving.hands_over || vm.hosts.iter().any(|host| self.cannot_close(vm, *host));
+        let to = vm.moving.filter(|moving| moving.way == MoveWay::Memory && is_old(moving))?.to;
         let ready_since = self.moves.get(&vm.id)?.ready_since?;
         let is_ready = self.can_go_on(now, vm, state) == Some(to) && now.since(ready_since) >= READY;
         (is_ready && self.runs(now, vm, state)).then_some(AuthorityChange::Continue { host: to })
@@ -67,7 +87,7 @@ impl Master {
             if seen.asked_at.is_some_and(|at| now.since(at) < PROPOSAL_REPEAT) {
                 continue;
             }
-            let why = obstacle.filter(|_| seen.held_up >= HELD_UP_MAX);
+            let why = obstacle.filter(|_| seen.held_up >= HELD_UP_MAX).or_else(|| self.failed_hand_over(vm));
             if let Some(command) = self.next_step(now, vm, moving, why, state) {
                 out.push(command);
                 self.moves.entry(vm.id).or_default().asked_at = Some(now);
@@ -140,6 +160,9 @@ impl Master {
             let trouble = || report.disks.iter().find_map(|disk| disk.trouble.clone());
             let why = || trouble().unwrap_or_else(|| format!("its disks are not being copied to {}", name(to)));
             return (!is_copied).then(why);
+        }
+        if moving.way == MoveWay::Memory && vm.desired.is_off() {
+            return Some("the guest was asked to shut down".to_owned());
         }
         if moving.way == MoveWay::Restart || vm.authority.memory == Some(to) {
             return None;

@@ -62,6 +62,8 @@ impl Master {
             | AuthorityChange::ReplicaGood { .. }
             | AuthorityChange::Revert { .. }
             | AuthorityChange::MemoryHeld { .. }
+            | AuthorityChange::HandOver { .. }
+            | AuthorityChange::MemoryReleased
             | AuthorityChange::StandbyLost { .. } => "change its record".to_owned(),
         };
         Some(AlertKind::VmStuck { vm, tried, why: refused.why.to_string() })

@@ -95,6 +95,7 @@ pub(super) fn report(state: &PoolState, vm: u8, host: HostId, guest: GuestState)
         troubles: Vec::new(),
         addresses: Vec::new(),
         inside: None,
+        qemu: None,
         snapshots: Vec::new(),
         features: FeatureLevel::SUPPORTED,
     }

@@ -17,6 +17,8 @@ fn moving(mut bench: Bench, command: Command) -> Bench {
     bench.state.features = FeatureLevel::SUPPORTED;
     let kind = JobKind::Move { to: H2 };
     bench.state.must(Command::Job { vm: vm_id(1), kind, begin: Some(Box::new(command)) });
+    // As in a pool of an earlier release, in which the pool master takes each step.
+    bench.state.vms.get_mut(&vm_id(1)).unwrap().moving.as_mut().unwrap().hands_over = false;
     if !bench.state.record(1).holds_all_good(H2) {
         bench.commit((1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H2 }));
     }
@@ -188,4 +190,14 @@ fn a_guest_is_not_shut_down_to_move_to_a_host_that_is_leaving() {
         panic!("the guest would restart on h1 again and again")
     };
     assert!(text.starts_with("it still runs on h1") && text.ends_with("h2 is leaving"), "{text}");
+}
+
+#[test]
+fn the_master_leaves_a_hand_over_to_the_active_host_and_ends_it_if_the_guest_must_shut_down() {
+    let mut bench = moving(Bench::running(), MOVE());
+    bench.state.vms.get_mut(&vm_id(1)).unwrap().moving.as_mut().unwrap().hands_over = true;
+    bench.commit((1, HELD));
+    assert_eq!(next(&mut bench, 60_000), None);
+    bench.state.must(Command::VmDesire { id: vm_id(1), desired: Desired::Shutdown });
+    assert!(matches!(next(&mut bench, 60_000), Some((Command::JobOver { is_done: false, .. }, _))));
 }

@@ -138,6 +138,7 @@ fn a_vm_that_waits_for_room_is_an_alert_that_says_where_and_how_much_is_missing(
             troubles: Vec::new(),
             addresses: Vec::new(),
             inside: None,
+            qemu: None,
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         };

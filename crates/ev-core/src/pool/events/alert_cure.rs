@@ -89,6 +89,7 @@ impl AlertKind {
             ),
             Self::UplinkDown { uplink, through, .. } => uplink_action(uplink, through.is_some(), object),
             Self::VmFailing { .. } => "see ev vm-show and the log of QEMU on its host".into(),
+            Self::MachineTypeOld { .. } => format!("run ev vm-set {object} --machine newest, then restart the VM"),
             Self::VmStuck { .. } => STUCK_ACTION.into(),
             Self::HostsLeftBehind { left, .. } => left.action().into(),
             Self::DisksOutOfReach { .. } => REACH_ACTION.into(),

@@ -154,6 +154,8 @@ pub enum AlertKind {
     VmFailing { vm: VmId, times: u32, why: String },
     #[display("the pool master cannot {tried}: {why}")]
     VmStuck { vm: VmId, tried: String, why: String },
+    #[display("QEMU {ends_with} and newer can't run its machine type {machine}")]
+    MachineTypeOld { vm: VmId, machine: String, ends_with: String },
     #[display(
         "the VM has two histories, because two hosts have continued it without each other. When they met, {here}, and {there}"
     )]
@@ -318,6 +320,7 @@ impl AlertKind {
             Self::DisksPutAside { host, folder, .. } => format!("put-aside/{host}/{folder}"),
             Self::UplinkDown { host, network, .. } => format!("uplink-down/{host}/{network}"),
             Self::VmFailing { vm, .. } => format!("vm-failing/{vm}"),
+            Self::MachineTypeOld { vm, .. } => format!("machine-type/{vm}"),
             Self::VmStuck { vm, .. } => format!("vm-refused/{vm}"),
             Self::HostsLeftBehind { vm, .. } => format!("vm-left-behind/{vm}"),
             Self::DisksOutOfReach { vm, .. } => format!("vm-stranded/{vm}"),

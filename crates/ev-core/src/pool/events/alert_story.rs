@@ -78,6 +78,7 @@ impl AlertKind {
             Self::SnapshotsLacking { .. } => "lacks copies of snapshots",
             Self::DisksPutAside { .. } => "has disks that belong to no VM",
             Self::VmFailing { .. } => "ends again and again",
+            Self::MachineTypeOld { .. } => "has an old machine type",
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",
             Self::DisksOutOfReach { .. } => "can't run",

@@ -106,9 +106,11 @@ impl Before<'_> {
             AuthorityChange::ReplicaGood { host, .. } | AuthorityChange::MemoryHeld { host } => {
                 self.recovery(*id, host)
             }
-            AuthorityChange::Start { host, .. } | AuthorityChange::Continue { host } => self.of_start(vm, host),
+            AuthorityChange::Start { host, .. }
+            | AuthorityChange::Continue { host }
+            | AuthorityChange::HandOver { host } => self.of_start(vm, host),
             AuthorityChange::Ended { .. } => self.of_maintenance(*id),
-            AuthorityChange::Revert { .. } => None,
+            AuthorityChange::Revert { .. } | AuthorityChange::MemoryReleased => None,
         }
     }
 

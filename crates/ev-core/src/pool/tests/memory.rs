@@ -87,6 +87,7 @@ fn a_guest_goes_on_only_where_its_memory_is() {
     state.must(state.change(1, CONTINUE(H2)));
     let record = state.record(1);
     let expected = Authority {
+        closing: false,
         active: Some(H2),
         standby: None,
         power: Power::On { since: record.generation },

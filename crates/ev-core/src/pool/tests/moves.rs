@@ -62,8 +62,8 @@ fn a_vm_that_moves_keeps_its_level_and_continues_on_the_other_host() {
 }
 
 #[test]
-fn a_cancelled_move_leaves_the_guest_running_and_counts_on_its_own_disks_alone() {
-    let mut state = running(Level::Component);
+fn a_cancelled_move_leaves_the_guest_running_and_counts_on_its_own_disks_alone_in_an_older_pool() {
+    let mut state = at_level_8(running(Level::Component));
     let power = state.record(1).power;
     state.must(MOVE);
     state.must(state.change(1, HELD));
@@ -145,7 +145,7 @@ fn what_can_not_move_is_refused() {
     state.must(MOVE);
     assert_eq!(state.must_refuse(RESTART), Refusal::Moves("vm1".to_owned()));
     state.must(MOVE);
-    assert_eq!(state.vm(1).moving, Some(Moving { to: H2, way: MoveWay::Memory }));
+    assert_eq!(state.vm(1).moving, Some(Moving { to: H2, way: MoveWay::Memory, hands_over: true }));
     let mut off = upgraded(protected());
     assert_eq!(off.must_refuse(MOVE), Refusal::NotRunning);
 }
@@ -155,4 +155,15 @@ fn a_move_waits_until_all_members_are_upgraded() {
     let mut state = running(Level::Component);
     state.features = FeatureLevel(6);
     assert!(matches!(state.must_refuse(MOVE), Refusal::NeedsUpgrade { .. }));
+}
+
+#[test]
+fn a_hand_over_keeps_both_replicas_and_is_refused_after_its_move_was_cancelled() {
+    let mut state = upgraded(memory_held());
+    state.must(MOVE);
+    state.must(END);
+    state.must_refuse(state.change(1, AuthorityChange::HandOver { host: H2 }));
+    state.must(MOVE);
+    state.must(state.change(1, AuthorityChange::HandOver { host: H2 }));
+    assert_eq!((state.record(1).active, good(&state)), (Some(H2), vec![H1, H2]));
 }

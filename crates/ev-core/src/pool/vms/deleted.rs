@@ -160,7 +160,7 @@ impl PoolState {
         }
         let level = if hosts == vm.hosts { vm.level } else { Level::Unprotected };
         let mut restored = Vm { level, hosts, desired: Desired::Shutdown, ..vm.clone() };
-        restored.authority = authority::placed(&vm, &restored)?;
+        restored.authority = authority::placed(&vm, &restored, self.features)?;
         self.deleted.remove(&id);
         self.vms.insert(id, restored);
         Ok(Outcome::Done)

@@ -82,6 +82,10 @@ pub enum HardwareChange {
     CpuModel {
         model: String,
     },
+    /// Takes effect at the next start.
+    Machine {
+        machine: String,
+    },
     /// Gives the VM a PCI bridge at its next start.
     AddBridge,
     /// Gives the VM's NICs offloads at its next start.
@@ -99,6 +103,8 @@ impl HardwareChange {
     pub(in crate::pool) fn needs(&self) -> FeatureLevel {
         if matches!(self, Self::CpuModel { .. }) {
             FeatureLevel::PROCESSOR_MODELS
+        } else if matches!(self, Self::Machine { .. }) {
+            FeatureLevel::MACHINE_TYPES
         } else if *self == Self::AddOffloads {
             FeatureLevel::OFFLOADS
         } else if *self == Self::AddTimers {
@@ -135,6 +141,8 @@ pub enum HardwareNews {
     StartOrder { start_order: u32 },
     #[display("processor model {model}, from the next start on")]
     CpuModel { model: String },
+    #[display("machine type {machine}, from the next start on")]
+    Machine { machine: String },
     #[display("disk {disk} grown to {}", DiskSize(*size_bytes))]
     DiskGrown { disk: usize, size_bytes: u64 },
 }
@@ -192,6 +200,7 @@ impl PoolState {
             }
             HardwareChange::Resize { size } => resize(self.vm_mut(id)?, size)?,
             HardwareChange::StartOrder { start_order } => self.vm_mut(id)?.config.start_order = start_order,
+            HardwareChange::Machine { machine } => set_machine(self.vm_mut(id)?, machine),
             HardwareChange::CpuModel { model } => set_cpu_model(self.vm_mut(id)?, model),
             HardwareChange::GrowDisk { disk, size_bytes } => growth::grow(self.vm_mut(id)?, disk, size_bytes)?,
             HardwareChange::AddBridge => ensure_bridge(self.vm_mut(id)?),
@@ -295,6 +304,7 @@ impl PoolState {
                 Some(HardwareNews::Resized { vcpus, memory_mib })
             }
             HardwareChange::StartOrder { start_order } => Some(HardwareNews::StartOrder { start_order }),
+            HardwareChange::Machine { ref machine } => Some(HardwareNews::Machine { machine: machine.clone() }),
             HardwareChange::CpuModel { ref model } => Some(HardwareNews::CpuModel { model: model.clone() }),
             HardwareChange::GrowDisk { disk, size_bytes } => {
                 let smaller = vm.config.disks.iter().find(|it| it.id == disk && it.size_bytes < size_bytes);
@@ -431,6 +441,13 @@ fn set_cpu_model(vm: &mut Vm, model: String) {
     vm.next_cpu_model = Some(model).filter(|model| *model != vm.config.cpu_model);
 }
 
+fn set_machine(vm: &mut Vm, machine: String) {
+    if vm.authority.power == Power::Off {
+        vm.config.machine.clone_from(&machine);
+    }
+    vm.next_machine = Some(machine).filter(|machine| *machine != vm.config.machine);
+}
+
 fn take_size(vm: &mut Vm) {
     if let Some(Size { vcpus, memory_mib }) = vm.next_size.take() {
         (vm.config.vcpus, vm.config.memory_mib) = (vcpus, memory_mib);
@@ -453,6 +470,9 @@ pub(in crate::pool) fn at_start(vm: &mut Vm, at: Applied, keeps_disks: bool) -> 
     take_size(vm);
     if let Some(model) = vm.next_cpu_model.take() {
         vm.config.cpu_model = model;
+    }
+    if let Some(machine) = vm.next_machine.take() {
+        vm.config.machine = machine;
     }
     let leaves = |presence| presence == Presence::UntilNextStart;
     let leaving = vm.config.disks.iter().filter(|disk| leaves(disk.presence) && !keeps_disks);

@@ -1,7 +1,7 @@
 //! Moves: a running VM goes to another host, and keeps its level.
 //!
 //! ```text
-//!   at home ──VmMove──► moving ──Continue or Start on the new host──► arrived ──VmMoveEnd──► at home
+//!   at home ──VmMove──► moving ──HandOver or Start on the new host──► arrived ──VmMoveEnd──► at home
 //!      ▲                  │
 //!      └────VmMoveEnd─────┘  it stays where it is
 //! ```
@@ -10,8 +10,7 @@
 //!   one, so that its disks are copied there first.
 //! - *moving → arrived*: the guest runs on the other host. Nothing is sent to its old host any more.
 //! - *arrived → at home*: at level 0 the VM has one host again. Its old host keeps the old disks for a while.
-//! - *moving → at home*: somebody has cancelled the move, or it can't succeed. The guest keeps running. The other host's disks can lack its last
-//!   writes, so they are out of date until these writes are copied.
+//! - *moving → at home*: somebody has cancelled the move, or it can't succeed. The guest keeps running.
 
 use std::collections::BTreeSet;
 
@@ -27,14 +26,16 @@ use crate::vm::{KeptReplicas, LeftBy, Level, MoveWay, MovedFrom, Moving, Vm};
 const MILLIS_PER_SECOND: u64 = 1_000;
 
 impl PoolState {
-    pub(in crate::pool) fn begin_move(&mut self, id: VmId, moving: Moving) -> Result<Outcome, Refusal> {
+    pub(in crate::pool) fn begin_move(&mut self, id: VmId, to: HostId, way: MoveWay) -> Result<Outcome, Refusal> {
+        let hands_over = way == MoveWay::Memory && self.features >= FeatureLevel::CLOSED_SESSIONS;
+        let moving = Moving { to, way, hands_over };
         let vm = self.vms.get(&id).ok_or(Refusal::NoSuchVm)?;
         if !self.hosts().any(|member| member.id == moving.to) {
             return Err(Refusal::NoSuchMember);
         }
         self.check_takes_vms(moving.to)?;
         match vm.moving {
-            Some(known) if known == moving => return Ok(Outcome::Done),
+            Some(known) if (known.to, known.way) == (to, way) => return Ok(Outcome::Done),
             Some(_) => return Err(Refusal::Moves(vm.name.clone())),
             None => self.check_devices_stay(id)?,
         }
@@ -58,7 +59,7 @@ impl PoolState {
             Level::System if moving.way == MoveWay::Restart => return Err(Refusal::NeedsNoRestart),
             Level::Restart | Level::Component | Level::System => {}
         }
-        new.authority = authority::placed(vm, &new)?;
+        new.authority = authority::placed(vm, &new, self.features)?;
         self.vms.insert(id, new);
         Ok(Outcome::Done)
     }
@@ -77,7 +78,7 @@ impl PoolState {
             let why = if home == moving.to { LeftBy::Move } else { LeftBy::CancelledMove };
             self.keep_replicas(vm, &mut new, KeptReplicas { unix_ms, why });
         }
-        new.authority = authority::placed(vm, &new)?;
+        new.authority = authority::placed(vm, &new, self.features)?;
         new.place_removed_disks();
         self.place_snapshots(unix_ms, id, &new.hosts);
         self.vms.insert(id, new);
