@@ -11,10 +11,13 @@ fn nothing_that_was_seen_is_undone_and_memory_and_disk_belong_together() {
     for_each_seed(schedules, |seed| total.add(run(seed)));
     eprintln!("{total:?}");
     if all_are_run() {
-        let Summary { protections, went_on, went_on_from_frozen, boots, confirmed, seen, failed_disks, full_disks } =
-            total;
+        let Summary {
+            protections, went_on, went_on_from_frozen, boots, confirmed, seen, failed_disks, full_disks, ..
+        } = total;
         assert!(protections > schedules && went_on > schedules / 10, "the faults do not bite: {total:?}");
         assert!(went_on_from_frozen > schedules / 50 && boots > schedules, "the faults do not bite: {total:?}");
+        assert!(total.handed_over.min(total.released) > schedules / 5, "too few sessions are closed: {total:?}");
+        assert!(total.not_loaded > schedules / 50, "the faults do not bite: {total:?}");
         assert!(full_disks > schedules / 10, "the faults do not bite: {total:?}");
         assert!(failed_disks > schedules / 10, "the faults do not bite: {total:?}");
         assert!(confirmed > 20 * schedules && seen > 20 * schedules, "the guest does too little: {total:?}");

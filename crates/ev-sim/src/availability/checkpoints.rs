@@ -229,6 +229,13 @@ impl World {
                 self.say(1 - index, Message::Open(session));
             }
             Action::Capture { epoch } => self.begin_pause(index, epoch),
+            Action::CaptureLast { .. }
+            | Action::CatchUp
+            | Action::Load { .. }
+            | Action::Resume
+            | Action::Propose(Proposal::HandOver | Proposal::Release) => {
+                unreachable!("only the joint simulation closes sessions")
+            }
             Action::Brake => self.tell(index, Event::Braked),
             // Here frames leave in the moment in which they are let go.
             Action::LetOutUntil(_) => {}

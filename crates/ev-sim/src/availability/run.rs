@@ -166,8 +166,10 @@ fn report(world: &mut World, index: usize) {
         troubles: Vec::new(),
         addresses: Vec::new(),
         inside: None,
+        qemu: None,
         snapshots: Vec::new(),
-        features: FeatureLevel::SUPPORTED,
+        // As an Availability Manager of an earlier release, for which the pool master ends sessions.
+        features: FeatureLevel(FeatureLevel::CLOSED_SESSIONS.0 - 1),
     };
     let asked_at = host.clock(world.now_ms);
     if !host.reporting.is_due(asked_at, REPORT_INTERVAL, keeper.vm(), host.host_lease().as_ref(), &report) {

@@ -150,6 +150,7 @@ impl Peer {
                 self.work.push(Work::Disk { index, epoch });
             }
             StandbyAction::ApplyMemory { epoch } => self.work.push(Work::Memory { epoch }),
+            StandbyAction::Load { .. } => unreachable!("only the joint simulation closes sessions"),
             StandbyAction::GoOn { epoch } => {
                 self.went_on = Some(self.memory);
                 self.repeated = std::mem::take(&mut self.frames).to_repeat(epoch);

@@ -337,7 +337,7 @@ impl World {
                         self.peer_up && self.session.is_some() && self.peer.session == self.session;
                     self.commit(|record| Record { names_standby: true, ..record });
                 }
-                Proposal::StandbyHolds => {}
+                Proposal::StandbyHolds | Proposal::HandOver | Proposal::Release => {}
                 Proposal::StandbyLost => {
                     self.summary.simplex += 1;
                     self.commit(|record| Record { names_standby: false, replicas_good: false, ..record });
@@ -514,6 +514,9 @@ impl World {
                     self.send(CLOCK_LANE, Message::Begin(session));
                 }
                 Action::Capture { epoch } => self.capture = Some((epoch, self.now_ms + self.rng.within(1..20))),
+                Action::CaptureLast { .. } | Action::CatchUp | Action::Load { .. } | Action::Resume => {
+                    unreachable!("only the joint simulation closes sessions")
+                }
                 Action::Brake => self.tell(Event::Braked),
                 // Here frames leave in the moment in which they are let go.
                 Action::LetOutUntil(_) => {}

@@ -6,7 +6,6 @@ use ev_core::availability::keeper::Event as KeeperEvent;
 use ev_core::checkpoint::{Action, Epoch, Event, Output, PaceLimits, Primary, Proposal, Session, Standing};
 use ev_core::mirror::Input;
 use ev_core::report::{GuestState, ReplicaState};
-use ev_core::vm::Level;
 
 use super::host::{Life, Pause};
 use super::link::LaneMessage;
@@ -20,14 +19,14 @@ const PAUSE_MAX_MS: u64 = 300;
 const RETRY_MS: u64 = 300;
 
 impl World {
-    pub(super) fn at_level_3(&self, index: usize) -> bool {
-        self.nodes[index].am.as_ref().is_some_and(|am| am.keeper.vm().level == Level::System)
+    pub(super) fn sends_memory(&self, index: usize) -> bool {
+        self.nodes[index].am.as_ref().is_some_and(|am| am.keeper.vm().sends_memory())
     }
 
     /// The guest runs: from now on it can be protected.
     pub(super) fn begin_level3(&mut self, index: usize, taken_up: bool) {
         let now = self.nodes[index].clock(self.now_ms);
-        let holds = taken_up && self.at_level_3(index);
+        let holds = taken_up && self.sends_memory(index);
         let Some(am) = &mut self.nodes[index].am else { return };
         am.forget_guest();
         let limits = PaceLimits::default();
@@ -75,8 +74,13 @@ impl World {
                 {
                     am.filled_at = Some((session, at));
                 }
+                self.tell_primary(to, Event::CanClose { session });
                 self.tell_primary(to, Event::Confirmed { session, epoch, echo });
             }
+            LaneMessage::Load(session, epoch) => {
+                self.tell_standby(to, ev_core::checkpoint::StandbyEvent::Load { session, epoch })
+            }
+            LaneMessage::Loaded(session) => self.tell_primary(to, Event::Loaded { session }),
             LaneMessage::Refuse(session) => self.tell_primary(to, Event::Refused { session }),
         }
     }
@@ -87,6 +91,8 @@ impl World {
             return;
         }
         self.end_pause(index);
+        let goal = self.nodes[index].am.as_ref().map(|am| ev_core::moves::goal(am.keeper.vm())).unwrap_or_default();
+        self.tell_primary(index, Event::Goal(goal));
         let standing = self.standing(index);
         self.tell_primary(index, Event::Record(standing));
         let wanted = self.wants(index);
@@ -127,7 +133,7 @@ impl World {
 
     fn wants(&self, index: usize) -> bool {
         let there = self.nodes[1 - index].id;
-        let Some(am) = self.nodes[index].am.as_ref().filter(|_| self.at_level_3(index)) else { return false };
+        let Some(am) = self.nodes[index].am.as_ref().filter(|_| self.sends_memory(index)) else { return false };
         let engine = self.nodes[index].storage.process.as_ref().and_then(|process| process.coordinator());
         let in_step = engine.is_some_and(|engine| {
             engine.local_state() == ReplicaState::Online && engine.partner_state() == Some(ReplicaState::Online)
@@ -161,10 +167,19 @@ impl World {
                 self.say(1 - index, LaneMessage::Begin(session));
             }
             Action::Brake => self.tell_primary(index, Event::Braked),
-            Action::Capture { epoch } => {
+            Action::Capture { epoch } | Action::CaptureLast { epoch } => {
                 let session = am.session.expect("a checkpoint is one of a session");
-                am.pause = Some(Pause { session, epoch, since_ms: now_ms });
+                let is_last = matches!(action, Action::CaptureLast { .. });
+                am.pause = Some(Pause { session, epoch, since_ms: now_ms, is_last });
             }
+            Action::CatchUp => self.tell_disk(index, Input::CatchUp),
+            Action::Load { epoch } => {
+                let session = am.session.expect("a checkpoint is one of a session");
+                self.say(1 - index, LaneMessage::Load(session, epoch));
+            }
+            Action::Resume => self.nodes[index].qemu.iter_mut().for_each(|qemu| qemu.stopped = false),
+            Action::Propose(Proposal::HandOver) => self.later(index, KeeperEvent::HandOver { host }),
+            Action::Propose(Proposal::Release) => self.later(index, KeeperEvent::MemoryReleased),
             // Here frames leave in the moment in which they are let go.
             Action::LetOutUntil(_) => {}
             Action::Release(Output::Free) => {
@@ -209,13 +224,14 @@ impl World {
     /// The disk has put the end of the epoch behind what was written.
     pub(super) fn marked(&mut self, index: usize, ok: bool) {
         let Some(pause) = self.nodes[index].am.as_mut().and_then(|am| am.pause.take()) else { return };
-        let Pause { session, epoch, since_ms } = pause;
+        let Pause { session, epoch, since_ms, is_last } = pause;
         if !ok {
             if epoch == Epoch::FIRST {
                 self.tell_disk(index, Input::EndAhead);
             }
             return self.capture_failed(index);
         }
+        self.nodes[index].qemu.iter_mut().for_each(|qemu| qemu.stopped |= is_last);
         let memory = self.nodes[index].qemu.as_ref().and_then(|qemu| qemu.memory.clone());
         let Some(am) = &mut self.nodes[index].am else { return };
         if epoch == Epoch::FIRST && am.output == Output::Free {

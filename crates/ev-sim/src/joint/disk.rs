@@ -149,6 +149,7 @@ impl World {
             }
             Action::Wish(Wish::GuestEnd { seen }) => self.wish(index, seen, KeeperEvent::DiskSetBack),
             Action::Marked(outcome) => self.marked(index, outcome.is_ok()),
+            Action::CaughtUp { ok } => self.caught_up(index, ok),
             Action::AheadStuck { .. } => self.disk_is_stuck(index),
             Action::EpochStaged { session, epoch, flushed } => {
                 self.disk_notice(index, StandbyEvent::DiskStaged { session, disk: DISK, epoch, flushed });

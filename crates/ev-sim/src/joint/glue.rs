@@ -5,7 +5,6 @@ use ev_core::availability::keeper::{Action, Event, Keeper, Paused, Role, in_orde
 use ev_core::ids::Generation;
 use ev_core::mirror::Input;
 use ev_core::report::EndCause;
-use ev_core::vm::Level;
 
 use super::disk::geometry;
 use super::host::{Am, Asked, Life, Memory, Node, Qemu};
@@ -20,6 +19,10 @@ impl World {
         let mut actions = Vec::new();
         am.keeper.step(now, event, &mut actions);
         self.perform(index, actions);
+        // The guest that this host has kept ends after the record.
+        if let Some(role) = self.nodes[index].am.as_ref().and_then(|am| am.role) {
+            self.become_standby(index, role);
+        }
     }
 
     /// The same in a moment, as one of the AM's tasks tells another one.
@@ -138,7 +141,7 @@ impl World {
     /// Starts an AM from what its configuration file says: any record up to the newest.
     pub(super) fn start_am(&mut self, index: usize) {
         let vm = if self.rng.per_mille(500) { self.vm().clone() } else { self.first_vm() };
-        let level3 = self.vm().level == Level::System;
+        let level3 = self.vm().sends_memory();
         self.instances += 1;
         let (instance, now_ms) = (self.instances, self.now_ms);
         let Node { id, started, qemu, storage, next_report_ms, .. } = &mut self.nodes[index];

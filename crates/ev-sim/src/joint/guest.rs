@@ -35,6 +35,10 @@ pub(super) struct Known {
 }
 
 impl Known {
+    pub(super) fn is_at(&self, index: usize) -> bool {
+        self.place == index
+    }
+
     pub(super) fn new() -> Self {
         Self {
             boot: 0,

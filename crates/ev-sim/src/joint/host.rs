@@ -64,7 +64,7 @@ pub(super) struct Qemu {
     pub since: Generation,
     /// `None`: it has not booted.
     pub memory: Option<Memory>,
-    /// Stopped for want of a lease.
+    /// Stopped without a lease, or after its last checkpoint.
     pub stopped: bool,
     /// With the number under which the present AM knows it.
     pub asked: Option<(Asked, Option<OpId>)>,
@@ -84,6 +84,8 @@ pub(super) struct Pause {
     pub session: Session,
     pub epoch: Epoch,
     pub since_ms: u64,
+    /// The guest stays stopped afterwards.
+    pub is_last: bool,
 }
 
 /// What goes on from memory here, one day.

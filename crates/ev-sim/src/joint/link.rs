@@ -21,6 +21,8 @@ pub(super) enum LaneMessage {
     Memory(Session, Epoch, Box<Memory>),
     Confirm { session: Session, epoch: Epoch, echo: Instant },
     Refuse(Session),
+    Load(Session, Epoch),
+    Loaded(Session),
 }
 
 /// With the time at which each arrives.
@@ -74,7 +76,7 @@ impl World {
     }
 
     fn arrival(&mut self, usual_ms: u64) -> u64 {
-        let late = if !self.calm && self.rng.per_mille(10) { 400 } else { usual_ms };
+        let late = if self.is_rough() && self.rng.per_mille(10) { 400 } else { usual_ms };
         self.now_ms + self.rng.within(0..late)
     }
 
@@ -91,7 +93,7 @@ impl World {
         if self.link.up.is_some() && (given_up || self.nodes.iter().any(|node| node.am.is_none())) {
             self.link.up = None;
             self.lose_what_is_under_way();
-        } else if self.link.up.is_none() && sound && (self.calm || self.rng.per_mille(100)) {
+        } else if self.link.up.is_none() && sound && (!self.is_rough() || self.rng.per_mille(100)) {
             let (count, disk) = (self.link.count + 1, self.link.disk.take());
             self.link = Link { up: Some(count), count, disk, ..Link::default() };
         }

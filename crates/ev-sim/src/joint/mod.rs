@@ -15,10 +15,12 @@
 //! - What was acknowledged is never lost: a guest that boots finds all writes that the outside was told of; those that were flushed if
 //!   the host had lost its power, or what it held back for the replica; and nothing of a history that was given up.
 //! - Two hosts never let something out that nobody confirmed, and a guest is started once per record.
+//! - A guest that is handed over is stopped on its old host. Without faults, no move and no change of level costs a replica.
 //!
 //! When the faults end, the guest runs, is seen, and can go on on the other host.
 
 mod active;
+mod closing;
 mod disk;
 mod failing;
 mod glue;

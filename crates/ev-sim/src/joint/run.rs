@@ -31,6 +31,11 @@ pub struct Summary {
     pub seen: u64,
     pub failed_disks: u64,
     pub full_disks: u64,
+    /// Sessions that ended with both replicas good: the guest moved, or stayed.
+    pub handed_over: u64,
+    pub released: u64,
+    /// Guests that their new host refused.
+    pub not_loaded: u64,
 }
 
 impl Summary {
@@ -44,6 +49,9 @@ impl Summary {
         self.seen += other.seen;
         self.failed_disks += other.failed_disks;
         self.full_disks += other.full_disks;
+        self.handed_over += other.handed_over;
+        self.released += other.released;
+        self.not_loaded += other.not_loaded;
     }
 }
 
@@ -157,18 +165,24 @@ impl World {
             troubles: Vec::new(),
             addresses: Vec::new(),
             inside: None,
+            qemu: None,
             snapshots: Vec::new(),
             features: FeatureLevel::SUPPORTED,
         };
         let asked_at = node.clock(self.now_ms);
         self.nodes[index].next_report_ms = self.now_ms + 400;
-        if self.calm || !self.rng.per_mille(50) {
+        if !self.is_rough() || !self.rng.per_mille(50) {
             self.send(InFlight::Report { from: index, asked_at, report: Box::new(report) });
         }
     }
 
     fn faults(&mut self, faulty: u64) {
-        if !self.rng.per_mille(faulty) {
+        // A request in this moment can cost a copy: an AM that learns of its record before its settings ends the session.
+        let waits = self.is_faultless && self.vm().authority.closing;
+        if self.state.features >= FeatureLevel::MOVES && !waits && self.rng.per_mille(6) {
+            if self.rng.per_mille(750) { self.toggle_move() } else { self.change_level() }
+        }
+        if self.is_faultless || !self.rng.per_mille(faulty) {
             return;
         }
         let index = usize::from(self.rng.per_mille(500));

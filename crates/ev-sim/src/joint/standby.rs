@@ -45,6 +45,7 @@ impl World {
                 self.say(1 - index, LaneMessage::Confirm { session, epoch, echo });
             }
             StandbyAction::Refuse { session } => self.say(1 - index, LaneMessage::Refuse(session)),
+            StandbyAction::Load { epoch } => self.load(index, epoch),
             StandbyAction::GoOn { epoch } => waiting.outcome = Some(Some(epoch)),
             StandbyAction::CannotGoOn => waiting.outcome = Some(None),
         }
@@ -96,7 +97,7 @@ impl World {
 
     /// Ends what this host did as a standby, if it is none any more.
     pub(super) fn leave_standby(&mut self, index: usize, role: Role, goes_on: bool) {
-        let stays = matches!(role, Role::Replica { coordinator: Some(_) }) && self.at_level_3(index);
+        let stays = matches!(role, Role::Replica { coordinator: Some(_) }) && self.sends_memory(index);
         let Some(am) = &mut self.nodes[index].am else { return };
         let Some(waiting) = am.waiting.take_if(|_| !stays) else { return };
         if goes_on {
@@ -108,7 +109,7 @@ impl World {
     }
 
     pub(super) fn become_standby(&mut self, index: usize, role: Role) {
-        let is_one = matches!(role, Role::Replica { coordinator: Some(_) }) && self.at_level_3(index);
+        let is_one = matches!(role, Role::Replica { coordinator: Some(_) }) && self.sends_memory(index);
         let node = &mut self.nodes[index];
         let runs = node.qemu.is_some();
         let Some(am) = node.am.as_mut().filter(|am| is_one && am.waiting.is_none() && !runs) else { return };

@@ -58,6 +58,8 @@ pub(super) struct World {
     pub summary: Summary,
     /// Faults are over: messages are no longer lost or late.
     pub calm: bool,
+    /// Only moves and changes of the level happen in this schedule.
+    pub is_faultless: bool,
     traces: bool,
 }
 
@@ -108,12 +110,22 @@ impl World {
             known: Known::new(),
             summary: Summary::default(),
             calm: false,
+            is_faultless: seed.is_multiple_of(10),
             traces: std::env::var_os("EVENKEEL_TRACE").is_some(),
         };
+        // The other schedules have a pool of an earlier release.
+        if seed % 4 != 1 {
+            world.state.features = ev_core::features::FeatureLevel::SUPPORTED;
+        }
         for index in 0..2 {
             world.start_am(index);
         }
         world
+    }
+
+    /// Whether messages are lost or late.
+    pub(super) fn is_rough(&self) -> bool {
+        !self.calm && !self.is_faultless
     }
 
     pub(super) fn vm(&self) -> &Vm {
@@ -146,7 +158,7 @@ impl World {
     }
 
     pub(super) fn send(&mut self, message: InFlight) {
-        let late = if !self.calm && self.rng.per_mille(30) { 2_000 } else { 40 };
+        let late = if self.is_rough() && self.rng.per_mille(30) { 2_000 } else { 40 };
         let at = self.now_ms + self.rng.within(0..late);
         self.queue.push_back((at, message));
     }
@@ -217,20 +229,20 @@ impl World {
     pub(super) fn commit(&mut self, command: Command) -> Outcome {
         let memory = self.vm().authority.memory;
         self.trace(|| format!("{command:?}"));
-        let copied_to = match &command {
-            Command::VmAuthority { change: AuthorityChange::ReplicaGood { host, .. }, .. } => Some(*host),
-            _ => None,
-        };
+        let change = if let Command::VmAuthority { change, .. } = &command { Some(change.clone()) } else { None };
         let outcome = self.state.apply(Stamped { unix_ms: self.now_ms, by: None, command });
         self.trace(|| format!("  {outcome:?}"));
         if let Outcome::Authority(record) = &outcome {
             self.note_record(record, memory);
-            if let Some(host) = copied_to {
+            change.iter().for_each(|change| self.note_change(change));
+            if let Some(AuthorityChange::ReplicaGood { host, .. }) = change {
                 self.note_copy(host);
             }
+        }
+        if matches!(outcome, Outcome::Authority(_) | Outcome::Done) {
             let vm = Box::new(self.vm().clone());
             for to in 0..2 {
-                if self.rng.per_mille(700) {
+                if self.is_faultless || self.rng.per_mille(700) {
                     self.send(InFlight::Push { to, vm: vm.clone() });
                 }
             }

@@ -387,6 +387,7 @@ fn for_replica(input: Input) -> Option<ReplicaInput> {
         | Input::Tick
         | Input::Verify { .. }
         | Input::MarkEpoch { .. }
+        | Input::CatchUp
         | Input::EndAhead
         | Input::WasAhead
         | Input::ReliedOn { .. }

@@ -43,6 +43,7 @@ impl World {
             }
             StandbyAction::Refuse { session } => self.lane.to_active.push_back(LaneMessage::Refuse(session)),
             StandbyAction::GoOn { epoch } => process.goes_on = Some(GoesOn::From(epoch)),
+            StandbyAction::Load { .. } => unreachable!("only the joint simulation closes sessions"),
             StandbyAction::CannotGoOn => process.goes_on = Some(GoesOn::Nothing),
         }
     }

@@ -491,6 +491,7 @@ impl World {
             Action::Trouble(Trouble::LocalFull) => self.summary.left_full += 1,
             Action::Trouble(_) => {}
             Action::Verified(verified) => self.verified(verified),
+            Action::CaughtUp { .. } => unreachable!("only the joint simulation asks for it"),
             Action::Marked(outcome) => self.marked(place, outcome.is_ok()),
             Action::Held(outcome) => self.held(place, outcome),
             Action::SnapshotMarked(outcome) => self.snapshot_marked(outcome),
