@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// A frame that carries a [`LaneMessage`].
 pub const LANE: FrameKind = FrameKind(49);
 
-/// Name and pages of each memory block: both QEMUs must number their pages alike.
+/// Name and pages of each memory block, in the order in which the active side numbers their pages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryShape(pub Vec<(String, u32)>);
 
@@ -30,7 +30,7 @@ pub enum LaneMessage {
         session: Session,
         disks: Vec<DiskId>,
         shape: MemoryShape,
-        /// Version of the active side's QEMU: another one may not understand its device state.
+        /// Version of the active side's QEMU: an older one may not understand its device state.
         qemu: String,
         machine: String,
         /// Names of the guest's devices: the standby's QEMU must have the same. An older program sends none.
@@ -46,6 +46,14 @@ pub enum LaneMessage {
     Stopped { session: Session, epoch: Epoch, reading: Instant },
     /// Active: TCP frames that the guest sent in this epoch or before, each in Base64. The standby sends them again at a takeover.
     Frames { session: Session, epoch: Epoch, frames: Vec<String> },
+    /// Active: the guest stays stopped after this epoch, and both replicas are alike. Answered by `Loaded` or `Refuse`.
+    Load { session: Session, epoch: Epoch },
+    /// Active: TCP frames of the stopped guest that no checkpoint has brought, and those that have arrived for it. Each in Base64.
+    Stranded { session: Session, sent: Vec<String>, arrived: Vec<String> },
+    /// Standby, before its first `Confirm`: it knows `Load`, and its disks can catch up.
+    CanClose { session: Session },
+    /// Standby: its QEMU has loaded the guest.
+    Loaded { session: Session },
     /// Active: the session is over.
     End { session: Session },
     /// Standby: it has decided this epoch. Repeated with each `Clock`, with the newest reading that it had.

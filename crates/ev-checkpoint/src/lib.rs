@@ -13,6 +13,7 @@
 
 mod check;
 mod entry;
+mod fitted;
 mod image;
 mod lane;
 mod packing;
@@ -24,6 +25,7 @@ mod stream;
 mod tests;
 mod wire;
 
+pub use fitted::{BlockMissing, Fitted};
 pub use image::{Applier, ApplyError, Image, ImageError, ImageMemory};
 pub use lane::{LANE, LaneMessage, MemoryShape};
 pub use receive::{ReceiveError, Receiver, Staged, StagedNotice, receive_and_apply};

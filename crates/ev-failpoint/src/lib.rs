@@ -40,6 +40,14 @@ pub enum Step {
     ActiveCaptureWaits,
     /// The standby holds the memory, and the record is to say so.
     ActiveJoining,
+    /// The standby has confirmed the last checkpoint of a move; the disks still write ahead.
+    ActiveCatchingUp,
+    /// The standby has loaded the guest; `HandOver` is not proposed yet.
+    ActiveHandingOver,
+    /// Both replicas are alike; the QEMU that waits has not loaded the guest.
+    StandbyLoading,
+    /// It has loaded the guest; the active side does not know.
+    StandbyLoaded,
     /// A QEMU waits; the memory is to come.
     StandbyPrepared,
     /// A part of the whole memory came.

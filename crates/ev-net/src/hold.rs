@@ -20,7 +20,7 @@ mod last;
 
 use std::fmt;
 use std::os::fd::OwnedFd;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
@@ -87,6 +87,8 @@ pub struct OutputHold {
     while_heard: OnceLock<Box<dyn FrameGate>>,
     delays: Mutex<Delays>,
     last: Mutex<Last>,
+    notes_arrivals: AtomicBool,
+    arrivals: Mutex<Last>,
 }
 
 /// The state that the Availability Manager changes. The pumps do not need it.
@@ -177,6 +179,7 @@ impl OutputHold {
     pub fn free(&self) {
         let mut control = self.control();
         control.mode = Mode::Free;
+        self.notes_arrivals.store(false, Ordering::SeqCst);
         self.freed.store(control.newest, Ordering::SeqCst);
         self.running.store(Turn::FREE.0, Ordering::SeqCst);
         drop(control);
@@ -232,6 +235,23 @@ impl OutputHold {
     pub fn take_last_frames(&self, epoch: Epoch) -> Vec<Box<[u8]>> {
         let turn = Turn(self.control().turn(epoch));
         self.last.lock().unwrap_or_else(PoisonError::into_inner).take_through(turn)
+    }
+
+    /// Keeps copies of the TCP frames that arrive for the guest, until [`Self::free`]. The guest is about to move, and would miss them.
+    pub fn note_arrivals(&self) {
+        self.take_arrivals();
+        self.notes_arrivals.store(true, Ordering::SeqCst);
+    }
+
+    /// Removes the newest of these copies, and returns them packed.
+    pub fn take_arrivals(&self) -> Vec<Box<[u8]>> {
+        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).take_through(Turn::FREE)
+    }
+
+    pub(crate) fn arrived(&self, frame: Frame<'_>) {
+        if self.notes_arrivals.load(Ordering::Relaxed) {
+            self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).note(Turn::FREE, frame);
+        }
     }
 
     /// The frames that are held now.

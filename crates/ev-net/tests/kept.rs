@@ -52,7 +52,7 @@ fn a_guest_that_continues_gets_what_came_after_its_checkpoint_once_its_answers_c
         // The frame is no TCP, and came too soon after the checkpoint.
         let since = Instant::now() - Duration::from_millis(100);
         // More than QEMU's socket and the pump's buffer hold.
-        let kept: Vec<_> = (1..800).map(|number| to(GUEST, number)).collect();
+        let kept: Vec<_> = (3..800).map(|number| to(GUEST, number)).collect();
         arrive(&place, &[to(MacAddress([0x52, 0x54, 0, 0, 0, 9]), 0)]).await;
         arrive(&place, &kept).await;
         assert_eq!(pump.counters().connections, 0);
@@ -61,7 +61,9 @@ fn a_guest_that_continues_gets_what_came_after_its_checkpoint_once_its_answers_c
         let mut qemu = accept(&listener).await;
         send(&mut qemu, &frame(GUEST, 3, 60)).await;
         let last_frames = [frame(GUEST, 1, 60), frame(PEER, 9, 60), frame(GUEST, 2, 60)].map(packed).into();
-        pump.deliver(Continued { since, last_frames });
+        // These have reached the old host, and come first.
+        let arrived = [to(GUEST, 1), to(PEER, 9), to(GUEST, 2)].map(packed).into();
+        pump.deliver(Continued { since, last_frames, arrived });
         arrive(&place, &[to(GUEST, 800)]).await;
         place.gate.store(true, Ordering::SeqCst);
         for expected in 1..=800 {
@@ -82,7 +84,11 @@ fn without_a_lease_no_frame_is_sent_again() {
         let _listener = UnixListener::bind(&place.socket).unwrap();
         let pump = NicPump::start_keeping(place.spec()).unwrap();
         pump.connect();
-        pump.deliver(Continued { since: Instant::now(), last_frames: vec![packed(frame(GUEST, 1, 60))] });
+        pump.deliver(Continued {
+            since: Instant::now(),
+            last_frames: vec![packed(frame(GUEST, 1, 60))],
+            arrived: Vec::new(),
+        });
         until("the pump to give up", || pump.counters().dropped_gate_closed == 1).await;
         assert_eq!(pump.counters().sent_frames, 0);
     });

@@ -28,6 +28,8 @@ pub struct Continued {
     pub since: Instant,
     /// Frames of the guest that may not have left the old host, from [`crate::OutputHold::take_last_frames`].
     pub last_frames: Vec<Box<[u8]>>,
+    /// Frames that reached the old host after the checkpoint, from [`crate::OutputHold::take_arrivals`].
+    pub arrived: Vec<Box<[u8]>>,
 }
 
 /// What a pump does.
@@ -59,6 +61,12 @@ impl KeptFrames {
         self.bytes += packed.len() + FRAME_COST_BYTES;
         self.frames.push_back((at, packed));
         while self.bytes > BYTES_MAX && self.pop().is_some() {}
+    }
+
+    /// Puts a packed frame before all others.
+    pub(super) fn prepend(&mut self, at: Instant, packed: &[u8]) {
+        self.bytes += packed.len() + FRAME_COST_BYTES;
+        self.frames.push_front((at, packed.into()));
     }
 
     /// The oldest frame, packed.

@@ -20,6 +20,7 @@ use super::link::{Link, Lost, QemuEnd};
 use super::outbound::Outbound;
 use super::stream::READ_BYTES_MAX;
 use crate::frame::{FRAME_BYTES_MAX, Frame};
+use crate::hold::OutputHold;
 use crate::learned::Learned;
 use crate::tap::Tap;
 
@@ -47,6 +48,7 @@ pub(super) struct Pump {
     qemu: Option<Link>,
     next_connect: Instant,
     outbound: Outbound,
+    hold: Arc<OutputHold>,
     learned: Learned,
     frame: Box<[u8]>,
     stage: Stage,
@@ -75,7 +77,7 @@ struct Ready {
 impl Pump {
     pub(super) fn new(spec: NicPumpSpec, shared: Arc<Shared>, orders: Orders, stage: Stage) -> Self {
         let NicPumpSpec { name, socket, connect, tap, mac, gate, hold } = spec;
-        let outbound = Outbound::new(tap.clone(), gate, hold, Arc::clone(&shared));
+        let outbound = Outbound::new(tap.clone(), gate, Arc::clone(&hold), Arc::clone(&shared));
         Self {
             name,
             socket,
@@ -88,6 +90,7 @@ impl Pump {
             qemu: None,
             next_connect: Instant::now(),
             outbound,
+            hold,
             learned: Learned::default(),
             frame: vec![0; FRAME_BYTES_MAX].into_boxed_slice(),
             stage,
@@ -139,6 +142,9 @@ impl Pump {
             let last = continued.last_frames.iter().map(|packed| Frame::unpack(packed));
             let own = last.filter(|frame| frame.bytes.get(6..12) == Some(&self.mac.0));
             own.for_each(|frame| self.outbound.repeat(frame));
+            let arrived =
+                continued.arrived.iter().filter(|packed| Frame::unpack(packed).bytes.starts_with(&self.mac.0));
+            arrived.rev().for_each(|packed| self.kept.prepend(continued.since, packed));
             // Without QEMU, they would be stale by the time that it is there.
             self.kept.forget_before(if self.qemu.is_some() { continued.since } else { Instant::now() });
             self.stage = Stage::Running;
@@ -273,9 +279,13 @@ impl Pump {
             if self.learned.note_received(self.mac, frame.bytes) {
                 self.shared.set_learned(self.learned.addresses());
             }
+            let is_for_guest = frame.bytes.starts_with(&self.mac.0);
+            if is_for_guest {
+                self.hold.arrived(frame);
+            }
             if self.is_running() && self.kept.is_empty() {
                 pass_on(self.qemu.as_mut(), &self.shared, frame);
-            } else if frame.bytes.starts_with(&self.mac.0) {
+            } else if is_for_guest {
                 self.kept.push(Instant::now(), frame);
             }
         }

@@ -146,12 +146,19 @@ pub trait AroundPause: Send + fmt::Debug {
     fn after(&mut self);
 }
 
+/// What the guest does after a checkpoint that was taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Afterwards {
+    Runs,
+    StaysStopped,
+}
+
 enum Request {
     Around(Box<dyn AroundPause>, Answer<(), CaptureError>),
     Precopy(EpochBuffer, Answer<(EpochBuffer, PassReport), CaptureError>),
     PrecopyStanding(EpochBuffer, PartlyDone, Duration, Answer<(EpochBuffer, PartlyDone, PassReport), CaptureError>),
     Brake(Duration, Answer<(), CaptureError>),
-    Checkpoint(EpochBuffer, Option<Duration>, AtStop, Answer<Checkpoint, NotTaken>),
+    Checkpoint(EpochBuffer, Option<Duration>, AtStop, Afterwards, Answer<Checkpoint, NotTaken>),
 }
 
 /// Takes checkpoints of one guest. Nobody else may stop it or let it go on meanwhile.
@@ -160,6 +167,7 @@ pub struct Capture {
     requests: SyncSender<Request>,
     tracker: Arc<RamTracker>,
     threads: usize,
+    afterwards: Afterwards,
 }
 
 impl Capture {
@@ -181,7 +189,7 @@ impl Capture {
             .name("checkpoint".to_owned())
             .spawn(move || serve(checkpointer, &receiver))
             .map_err(|source| CaptureError::Room { source })?;
-        Ok(Self { requests, tracker, threads })
+        Ok(Self { requests, tracker, threads, afterwards: Afterwards::Runs })
     }
 
     /// The memory, for its layout and for copying it as a whole.
@@ -252,8 +260,13 @@ impl Capture {
         at_stop: AtStop,
     ) -> Result<Checkpoint, NotTaken> {
         let gone = || NotTaken { error: CaptureError::Incomplete, epoch: None };
-        let request = |answer| Request::Checkpoint(epoch, copying_max, at_stop, answer);
+        let request = |answer| Request::Checkpoint(epoch, copying_max, at_stop, self.afterwards, answer);
         self.ask(request).await.ok_or_else(gone)?
+    }
+
+    /// The next checkpoint that is taken leaves the guest stopped, also when this capture is dropped. The caller must resume or end it.
+    pub fn make_next_the_last(&mut self) {
+        self.afterwards = Afterwards::StaysStopped;
     }
 
     /// `None`: the thread is gone, or still busy with what nobody waits for.
@@ -285,8 +298,8 @@ fn serve(mut checkpointer: Checkpointer, requests: &Receiver<Request>) {
                 let _ = answer.send(checkpointer.brake(time));
                 true
             }
-            Request::Checkpoint(epoch, copying_max, at_stop, answer) => {
-                answer.send(checkpointer.checkpoint(epoch, copying_max, &at_stop)).is_ok()
+            Request::Checkpoint(epoch, copying_max, at_stop, afterwards, answer) => {
+                answer.send(checkpointer.checkpoint(epoch, copying_max, &at_stop, afterwards)).is_ok()
             }
         };
         if !heard {

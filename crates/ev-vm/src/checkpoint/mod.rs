@@ -16,5 +16,5 @@ pub use capture::{
 };
 pub use processors::{Processors, WatchError};
 pub use spare::Spare;
-pub use standby::{LOAD_TIME_MAX, PrepareError, RestoreError, ResumeTimes, Standby};
+pub use standby::{LOAD_TIME_MAX, Loader, PrepareError, RestoreError, ResumeTimes, Standby};
 pub use stream::{DEVICE_STATE_BYTES_MAX, IncomingStream, StateError, check_state, incoming_stream};

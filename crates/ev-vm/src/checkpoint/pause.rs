@@ -9,7 +9,7 @@ use ev_failpoint::{Step, reach, takes};
 use serde_json::Value;
 
 use super::capture::{
-    AroundPause, AtStop, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes,
+    Afterwards, AroundPause, AtStop, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes,
 };
 use super::ide;
 use super::saving::Saving;
@@ -79,6 +79,7 @@ struct Taken {
 struct Order<'a> {
     copying_max: Option<Duration>,
     at_stop: &'a AtStop,
+    afterwards: Afterwards,
     before_pass: Option<FaultCount>,
 }
 
@@ -212,8 +213,9 @@ impl Checkpointer {
         mut epoch: EpochBuffer,
         copying_max: Option<Duration>,
         at_stop: &AtStop,
+        afterwards: Afterwards,
     ) -> Result<Checkpoint, NotTaken> {
-        let order = |before_pass| Order { copying_max, at_stop, before_pass };
+        let order = |before_pass| Order { copying_max, at_stop, afterwards, before_pass };
         let taken = self.begin().and_then(|before_pass| {
             loop {
                 match self.announced(|checkpointer| checkpointer.pause(&mut epoch, &order(before_pass))) {
@@ -261,6 +263,11 @@ impl Checkpointer {
         let taken = match taken {
             Ok(Some(taken)) if takes(Step::ActiveLeavesGuestStopped) => {
                 self.stays_stopped = true;
+                return Ok(taken);
+            }
+            Ok(Some(mut taken)) if order.afterwards == Afterwards::StaysStopped => {
+                self.qmp.cancel("cont")?;
+                taken.times.running = start.elapsed();
                 return Ok(taken);
             }
             other => other,
@@ -321,9 +328,12 @@ impl Checkpointer {
         });
         times.copied = start.elapsed();
         let is_whole = copied.is_ok() && (!looked || self.tracker.is_over(at));
-        let marked = if is_whole { (order.at_stop)() } else { Ok(()) };
+        let mark_if = |case| if is_whole && order.afterwards == case { (order.at_stop)() } else { Ok(()) };
+        let marked = mark_if(Afterwards::Runs);
         // In any case: `cont` comes by another connection, and must not overtake this.
         let saved = saved.and_then(|saved| self.save.end(saved));
+        // A TPM can write to its disk until it is saved, and no write may follow the last epoch.
+        let marked = marked.and_then(|()| mark_if(Afterwards::StaysStopped));
         times.devices_saved = start.elapsed();
         // First of all whether pages were lost.
         let mut pause_pages = copied?;

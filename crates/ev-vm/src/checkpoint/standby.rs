@@ -73,11 +73,37 @@ pub struct ResumeTimes {
 /// A waiting QEMU.
 #[derive(Debug)]
 pub struct Standby {
+    loader: Loader,
+    memory: GuestMemory,
+}
+
+/// Loads a guest into a waiting QEMU.
+#[derive(Debug, Clone)]
+pub struct Loader {
     guest: Guest,
     qmp: Qmp,
-    memory: GuestMemory,
     machine: String,
     variables: Option<Vec<u8>>,
+}
+
+impl Loader {
+    /// See [`Standby::set_variables`].
+    pub fn set_variables(&mut self, mut variables: Vec<u8>) {
+        let part = u64::try_from(variables.len()).map(ev_types::vm::variables_part);
+        variables.truncate(part.ok().and_then(|part| part.try_into().ok()).unwrap_or(usize::MAX));
+        self.variables = Some(variables);
+    }
+
+    /// Loads the device state, and leaves the guest stopped. A QEMU can do that only once.
+    ///
+    /// # Errors
+    /// QEMU may have ended, or must be ended.
+    pub async fn load(&self, device_state: &[u8]) -> Result<ResumeTimes, RestoreError> {
+        let start = Instant::now();
+        let stream = incoming_stream(&self.machine, device_state, self.variables.as_deref())?;
+        let sent = load(&self.guest, &self.qmp, stream).await? - start;
+        Ok(ResumeTimes { sent, loaded: start.elapsed(), running: Duration::ZERO })
+    }
 }
 
 impl Standby {
@@ -92,7 +118,9 @@ impl Standby {
         let guest = Guest::start(qemu, accelerator, &spec).await?;
         let listening = async { Ok((GuestMemory::of_process(guest.pid())?, listen(&guest).await?)) };
         match listening.await {
-            Ok((memory, qmp)) => Ok(Self { guest, qmp, memory, machine: spec.machine_type(), variables: None }),
+            Ok((memory, qmp)) => {
+                Ok(Self { loader: Loader { guest, qmp, machine: spec.machine_type(), variables: None }, memory })
+            }
             Err(error) => {
                 if let Err(kill) = guest.kill() {
                     tracing::error!(pid = guest.pid(), %kill, "could not end a half-prepared QEMU; end it by hand");
@@ -111,14 +139,12 @@ impl Standby {
     /// The QEMU that waits.
     #[must_use]
     pub fn guest(&self) -> &Guest {
-        &self.guest
+        &self.loader.guest
     }
 
     /// (UEFI) Gives it the content of the firmware disk at the checkpoint. QEMU has read that disk once, at its start.
-    pub fn set_variables(&mut self, mut variables: Vec<u8>) {
-        let part = u64::try_from(variables.len()).map(ev_types::vm::variables_part);
-        variables.truncate(part.ok().and_then(|part| part.try_into().ok()).unwrap_or(usize::MAX));
-        self.variables = Some(variables);
+    pub fn set_variables(&mut self, variables: Vec<u8>) {
+        self.loader.set_variables(variables);
     }
 
     /// Loads the device state and lets the guest run.
@@ -126,15 +152,25 @@ impl Standby {
     /// # Errors
     /// The guest does not run; QEMU may have ended, or must be ended.
     pub async fn resume(self, device_state: &[u8]) -> Result<(Guest, ResumeTimes), RestoreError> {
+        let times = self.loader.load(device_state).await?;
+        self.run(times).await
+    }
+
+    /// For the first half of [`Self::resume`].
+    #[must_use]
+    pub fn loader(&self) -> Loader {
+        self.loader.clone()
+    }
+
+    /// The second half: lets the guest run. `times` are those of [`Loader::load`].
+    ///
+    /// # Errors
+    /// As of [`Self::resume`].
+    pub async fn run(self, times: ResumeTimes) -> Result<(Guest, ResumeTimes), RestoreError> {
         let start = Instant::now();
-        let mut times = ResumeTimes::default();
-        let stream = incoming_stream(&self.machine, device_state, self.variables.as_deref())?;
-        times.sent = load(&self.guest, &self.qmp, stream).await? - start;
-        times.loaded = start.elapsed();
         reach(Step::TakeoverLoaded);
-        self.qmp.cont().await?;
-        times.running = start.elapsed();
-        Ok((self.guest, times))
+        self.loader.qmp.cont().await?;
+        Ok((self.loader.guest, ResumeTimes { running: times.loaded + start.elapsed(), ..times }))
     }
 }
 
