@@ -156,6 +156,7 @@ pub mod tests {
             reverting: None,
             next_size: None,
             next_cpu_model: None,
+            next_machine: None,
             removed_disks: Vec::new(),
             moving: None,
             moved_from: None,

@@ -1,6 +1,5 @@
 //! Level 3 in the AM: which side this host is on, what each side is told, and going on from memory.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use ev_core::flushes::LEVEL3_PART;
 use ev_core::ids::Generation;
 use ev_core::report::{EndCause, GuestState, Level3Report, ReplicaState};
 use ev_failpoint::{Step, reach};
-use ev_net::{Continued, OutputHold};
+use ev_net::OutputHold;
 use ev_vm::ram::{RamFile, TrackedMemory, find_library};
 use ev_vm::{GuestSpec, Memory};
 use ev_wire::lease::HeardFile;
@@ -37,23 +36,12 @@ pub(super) struct DiskFailure {
     told: bool,
 }
 
-/// Lets the guest go on in the QEMU that waited. `firmware_disk` is this host's replica, which has all of the checkpoint.
-async fn resume(taken: TakenOver, firmware_disk: Option<&Path>) -> Result<Box<WentOn>, String> {
-    let TakenOver { mut qemu, state, whole_since, stopped_at, last_frames, .. } = taken;
-    let continued = Continued { since: whole_since, last_frames };
+/// Lets the guest go on in the QEMU that waited.
+async fn resume(TakenOver { qemu, loading, continued, .. }: TakenOver) -> Result<Box<WentOn>, String> {
     let guest = qemu.guest().clone();
-    if let Err(error) = qemu.memory().set_checkpoint_time(stopped_at) {
-        tracing::warn!(%error, "the guest's clock will be late by the age of its checkpoint");
-    }
-    let resumed = async {
-        if let Some(path) = firmware_disk {
-            let variables = tokio::fs::read(path).await;
-            qemu.set_variables(variables.map_err(|error| format!("cannot read {}: {error}", path.display()))?);
-        }
-        qemu.resume(&state).await.map_err(|error| error.to_string())
-    };
+    let resumed = async { qemu.run(loading.await?).await.map_err(|error| error.to_string()) };
     match resumed.await {
-        Ok((guest, times)) => Ok(Box::new(WentOn { guest, times, blackout: whole_since.elapsed(), continued })),
+        Ok((guest, times)) => Ok(Box::new(WentOn { guest, times, blackout: continued.since.elapsed(), continued })),
         Err(why) => {
             // It must not run on beside the one that is started next.
             let _ = guest.kill();
@@ -101,6 +89,8 @@ impl Am {
         let Some(guest) = self.part.guest_mut() else { return };
         let (hold, origin, blackout) = (Arc::clone(&guest.hold), guest.origin, guest.blackout);
         guest.qemu = Some(up.clone());
+        let (asked, version) = (up.clone(), Arc::clone(&guest.version));
+        tokio::spawn(async move { asked.qmp().await?.version().await.map(|found| version.set(found.to_string())) });
         let spec = ActiveSpec { guest: up, disks, hold, machine, origin, blackout, limits };
         guest.level3 = Some(Active::start(spec, self.outbox.level3.clone()));
         guest.wish = None;
@@ -136,7 +126,7 @@ impl Am {
         let (standing, wish, is_moving) = (self.standing(), self.level3_wish(), self.vm().moving.is_some());
         let Some(guest) = self.part.guest_mut() else { return };
         let Some(active) = &guest.level3 else { return };
-        active.record(standing, is_moving);
+        active.record(standing, ev_core::moves::goal(self.keeper.vm()), is_moving);
         if guest.wish.as_ref() != Some(&wish) {
             active.wish(wish.clone());
             guest.wish = Some(wish);
@@ -231,6 +221,14 @@ impl Am {
                 }
                 Stay::Yes
             }
+            ActiveNotice::Resume => {
+                // A guest without a lease is resumed by the keeper, when it has one.
+                let may_run = matches!(self.keeper.guest_state(), GuestState::Running { .. });
+                if let Some(guest) = self.part.guest().filter(|_| may_run) {
+                    guest.task.resume();
+                }
+                Stay::Yes
+            }
             ActiveNotice::Propose(proposal) => {
                 let Some(host) = self.config.partner else { return Stay::Yes };
                 // The standby may be dropped only while the disks here work.
@@ -240,6 +238,8 @@ impl Am {
                 self.step(match proposal {
                     Proposal::StandbyHolds => KeeperEvent::MemoryHeld { host },
                     Proposal::StandbyLost => KeeperEvent::StandbyLost { host },
+                    Proposal::HandOver => KeeperEvent::HandOver { host },
+                    Proposal::Release => KeeperEvent::MemoryReleased,
                 })
                 .await
             }
@@ -260,7 +260,7 @@ impl Am {
             active.disks(self.disks.handles());
         }
         if let Some(standby) = self.part.standby() {
-            standby.disks(self.disks.handles());
+            standby.disks(self.disks.handles(), self.disks.firmware_replica());
         }
     }
 
@@ -308,6 +308,7 @@ impl Am {
             qemu: self.qemu.clone(),
             make_spec: self.make_spec(),
             disks: self.disks.handles(),
+            firmware_disk: self.disks.firmware_replica(),
             storage_timeout: Duration::from_millis(self.config.times.storage_timeout_ms) / LEVEL3_PART,
             heard: HeardFile::make(&self.config.run_dir).ok(),
         };
@@ -339,13 +340,12 @@ impl Am {
         }
         let Part::TakingOver { standby, found } = std::mem::replace(&mut self.part, Part::Idle) else { return };
         let went_on = self.outbox.went_on.clone();
-        let firmware_disk = self.disks.firmware_replica();
         tokio::spawn(async move {
             let taken = found.await.unwrap_or_else(|_| Err("the standby's task has ended".to_owned()));
             let result = match taken {
                 Ok(taken) => {
                     tracing::info!(%since, epoch = %taken.epoch, "the guest goes on");
-                    resume(taken, firmware_disk.as_deref()).await
+                    resume(taken).await
                 }
                 Err(why) => Err(why),
             };

@@ -11,7 +11,7 @@
 //!                └ a record says that the guest continues here, from its memory
 //! ```
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ev_core::report::EndCause;
@@ -50,6 +50,8 @@ pub(super) struct RunningGuest {
     pub(super) task: GuestTask,
     /// Its QEMU, once that answers.
     pub(super) qemu: Option<Guest>,
+    /// The version of that QEMU.
+    pub(super) version: Arc<OnceLock<String>>,
     pub(super) nics: Nics,
     /// Level 3's output commit.
     pub(super) hold: Arc<OutputHold>,
@@ -69,6 +71,7 @@ impl RunningGuest {
         Self {
             task,
             qemu: None,
+            version: Arc::default(),
             nics,
             hold,
             level3: None,
@@ -160,7 +163,8 @@ mod tests {
         let (config, storage_timeout) = (sample(), Duration::from_secs(1));
         let make_spec: MakeSpec = Box::new(|| Err("not needed".to_owned()));
         let qemu = Qemu::at(Path::new("/bin/false"), None);
-        let spec = WaitingSpec { qemu, make_spec, disks: Vec::new(), storage_timeout, heard: None };
+        let spec =
+            WaitingSpec { qemu, make_spec, disks: Vec::new(), storage_timeout, heard: None, firmware_disk: None };
         let standby = Waiting::start(spec, mpsc::channel(1).0);
         assert!(!Part::Idle.has_guest());
         let hold = OutputHold::new();

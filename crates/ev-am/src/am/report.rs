@@ -18,6 +18,7 @@ impl Am {
             guest: self.keeper.guest_state(),
             disks: self.disks.reports(),
             accelerator: self.part.guest().and_then(|guest| guest.accelerator.clone()),
+            qemu: self.part.guest().and_then(|guest| guest.version.get().cloned()),
             level3: self.level3_report(),
             troubles: self.troubles(),
             snapshots: self.snapshots.reports(),

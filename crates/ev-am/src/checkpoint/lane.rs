@@ -1,5 +1,6 @@
 //! The lane between both sides' engines: a task that reads, one that writes, and no waiting for either.
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use ev_checkpoint::{LANE, LaneMessage};
 use ev_core::checkpoint::Epoch;
 use ev_failpoint::{Step, reach};
@@ -78,4 +79,14 @@ impl Lane {
             tracing::debug!("a lane takes no more messages");
         }
     }
+}
+
+/// Network frames as the lane carries them.
+pub fn encode_frames(frames: &[Box<[u8]>]) -> Vec<String> {
+    frames.iter().map(|frame| BASE64_STANDARD.encode(frame)).collect()
+}
+
+/// Leaves out what is no Base64.
+pub fn decode_frames(frames: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Box<[u8]>> {
+    frames.into_iter().filter_map(|frame| BASE64_STANDARD.decode(frame).ok()).map(Into::into).collect()
 }

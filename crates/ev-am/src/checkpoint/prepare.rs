@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ev_checkpoint::{Image, MemoryShape};
+use ev_checkpoint::{Fitted, Image, MemoryShape};
 use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::ram::GuestMemory;
 use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
@@ -18,23 +18,16 @@ pub struct Prepared {
     pub qemu: WaitingQemu,
     pub spare: Spare,
     pub image: Arc<Mutex<Image>>,
-    shape: MemoryShape,
     /// Names of its devices.
     devices: BTreeSet<String>,
 }
 
 impl Prepared {
-    /// Whether it can go on from checkpoints of a guest with this memory and these devices.
+    /// Whether it can go on from checkpoints of a guest with these devices.
     ///
     /// # Errors
     /// Why not, in words.
-    pub fn check(&self, shape: &MemoryShape, devices: &BTreeSet<String>) -> Result<(), String> {
-        if self.shape != *shape {
-            return Err(format!(
-                "the guest's memory is laid out otherwise here ({:?}) than on the active host ({:?}): use the same QEMU and settings",
-                self.shape.0, shape.0
-            ));
-        }
+    pub fn check(&self, devices: &BTreeSet<String>) -> Result<(), String> {
         other_devices(&self.devices, devices).map_or(Ok(()), Err)
     }
 }
@@ -66,10 +59,9 @@ pub async fn fits(spec: &WaitingSpec, qemu: &str, machine: &str) -> Result<Guest
 /// Why QEMU and machine type here can't go on from a checkpoint of theirs there, if so.
 fn misfit(here: (&str, &str), there: (&str, &str), is_known: bool) -> Option<String> {
     let ((own_qemu, own_machine), (qemu, machine)) = (here, there);
-    if own_qemu != qemu {
+    if !ev_core::qemu_versions::can_continue(own_qemu, qemu) {
         return Some(format!(
-            "QEMU is {own_qemu} on the standby and {qemu} on the active host: install the same version on both; a guest that \
-             runs takes it up when it is started anew"
+            "QEMU is {own_qemu} on the standby and {qemu} on the active host: upgrade QEMU on the standby"
         ));
     }
     if own_machine != machine {
@@ -95,7 +87,12 @@ fn other_accelerator(ours: &Accelerator, theirs: Option<&str>) -> Option<String>
 }
 
 /// Starts a QEMU that waits, clears its memory, and starts a spare one. `theirs` is the accelerator of the running guest.
-pub async fn prepare(qemu: &Qemu, spec: &GuestSpec, theirs: Option<&str>) -> Result<Prepared, String> {
+pub async fn prepare(
+    qemu: &Qemu,
+    spec: &GuestSpec,
+    shape: MemoryShape,
+    theirs: Option<&str>,
+) -> Result<Prepared, String> {
     let accelerator = qemu.accelerator(&spec.user).await;
     if let Some(why) = other_accelerator(&accelerator, theirs) {
         return Err(why);
@@ -108,7 +105,6 @@ pub async fn prepare(qemu: &Qemu, spec: &GuestSpec, theirs: Option<&str>) -> Res
     }
     let pid = waiting.guest().pid();
     ev_priority::lower_processors(pid);
-    let shape = MemoryShape::from(&waiting.memory().layout());
     let devices = match waiting.guest().devices().await {
         Ok(devices) => devices,
         Err(error) => {
@@ -118,10 +114,11 @@ pub async fn prepare(qemu: &Qemu, spec: &GuestSpec, theirs: Option<&str>) -> Res
     };
     let cleared = tokio::task::spawn_blocking(move || {
         let memory = GuestMemory::of_process(pid).map_err(|error| error.to_string())?;
+        let memory = Fitted::new(memory, shape).map_err(|error| error.to_string())?;
         Image::new(memory).map_err(|error| error.to_string())
     });
     match cleared.await.map_err(|error| error.to_string()).and_then(|cleared| cleared) {
-        Ok(image) => Ok(Prepared { qemu: waiting, spare, image: Arc::new(Mutex::new(image)), shape, devices }),
+        Ok(image) => Ok(Prepared { qemu: waiting, spare, image: Arc::new(Mutex::new(image)), devices }),
         Err(why) => {
             end(waiting.guest()).await;
             Err(why)
@@ -154,9 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn another_qemu_or_machine_type_is_no_standby_and_both_are_named() {
+    fn an_older_qemu_or_another_machine_type_is_no_standby_and_both_are_named() {
         let ours = ("10.0.2", "pc-q35-7.2");
         assert_eq!(misfit(ours, ours, true), None);
+        assert_eq!(misfit(ours, ("7.2.22", "pc-q35-7.2"), true), None);
         for (there, is_known, parts) in [
             (("10.0.3", "pc-q35-7.2"), true, ["10.0.2 on the standby", "10.0.3 on the active"]),
             (("10.0.2", "pc-q35-10.0"), true, ["pc-q35-7.2 on the standby", "pc-q35-10.0 on the active"]),

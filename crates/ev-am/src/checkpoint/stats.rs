@@ -55,6 +55,8 @@ pub struct Stats {
     fill: Option<(Instant, u64, u64)>,
     confirmed: Epoch,
     pub last_end: Option<String>,
+    /// See [`Level3Report::not_loaded`].
+    pub not_loaded: Option<String>,
     blackout: Option<Duration>,
 }
 
@@ -136,6 +138,7 @@ impl Stats {
             latency_p99_us: added.map_or(0, |added| added.p99_us),
             lag_median_us: percentile(&self.lags.iter().copied().collect::<Vec<_>>(), 50),
             last_end: self.last_end.clone(),
+            not_loaded: self.not_loaded.clone(),
             blackout_us: self.blackout.map(micros),
             memory,
         }

@@ -4,18 +4,18 @@
 //! what was decided is being applied; the outcome comes when all of it is.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine};
-use ev_checkpoint::{Applier, Image, LaneMessage, MemoryShape, Receiver, Staged, StagedNotice};
+use ev_checkpoint::{Applier, Image, LaneMessage, Receiver, Staged, StagedNotice};
 use ev_core::checkpoint::{Epoch, LastFrames, PartnerClock, Session, Standby, StandbyAction, StandbyEvent};
 use ev_core::ids::DiskId;
 use ev_core::time::Instant;
 use ev_failpoint::{Step, reach};
 use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::{GuestSpec, Qemu};
-use ev_wire::lease::{HeardFile, boot_time};
+use ev_wire::lease::HeardFile;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -24,6 +24,7 @@ use super::prepare::{Prepared, end};
 use super::{DiskHandles, QUEUE_MAX, memory_stream};
 use crate::links::{Channel, Stream};
 
+mod loading;
 mod messages;
 mod proof;
 #[cfg(test)]
@@ -35,15 +36,9 @@ const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
 /// What a takeover finds.
 pub struct TakenOver {
     pub qemu: WaitingQemu,
-    /// Its device state.
-    pub state: Vec<u8>,
+    pub loading: loading::Loading,
     pub epoch: Epoch,
-    /// Since when that epoch is whole here: what the guest did later is undone, so that for its clients it stands still since then.
-    pub whole_since: std::time::Instant,
-    /// When, by this host's boot-time clock, the guest was stopped for it.
-    pub stopped_at: Instant,
-    /// Frames of the guest that may not have left the old host.
-    pub last_frames: Vec<Box<[u8]>>,
+    pub continued: ev_net::Continued,
 }
 
 /// Something that a disk of this host tells of its epochs.
@@ -62,6 +57,8 @@ pub struct WaitingSpec {
     pub qemu: Qemu,
     pub make_spec: MakeSpec,
     pub disks: DiskHandles,
+    /// This host's replica of the disk with UEFI's variables.
+    pub firmware_disk: Option<PathBuf>,
     /// How long a disk here may take to make an epoch durable.
     pub storage_timeout: Duration,
     /// Without it, the pool master waits for the whole detection time.
@@ -71,7 +68,7 @@ pub struct WaitingSpec {
 type Outcome = oneshot::Sender<Result<TakenOver, String>>;
 
 enum Order {
-    Disks(DiskHandles),
+    Disks(DiskHandles, Option<PathBuf>),
     Describe(MakeSpec),
     Stream(Channel, Box<Stream>),
     Disk(DiskNotice),
@@ -100,8 +97,8 @@ impl Waiting {
         Self { orders, _task: tokio::spawn(Driver::new(spec, wanted).run(queue)) }
     }
 
-    pub fn disks(&self, disks: DiskHandles) {
-        self.order(Order::Disks(disks));
+    pub fn disks(&self, disks: DiskHandles, firmware_disk: Option<PathBuf>) {
+        self.order(Order::Disks(disks, firmware_disk));
     }
 
     /// The guest's description may have changed: it holds for QEMUs that begin to wait later.
@@ -169,6 +166,8 @@ enum Inner {
     QemuGone(Session),
     /// The spare QEMU has tried the first device state.
     Tried(Session, Result<(), String>),
+    /// The QEMU that waits has tried the last one.
+    Loaded(Session, Result<(), String>),
 }
 
 impl From<LaneEvent> for Inner {
@@ -181,7 +180,6 @@ impl From<LaneEvent> for Inner {
 struct Begun {
     session: Session,
     disks: Vec<DiskId>,
-    shape: MemoryShape,
     devices: BTreeSet<String>,
     preparing: JoinHandle<Result<Prepared, String>>,
 }
@@ -209,6 +207,8 @@ struct Held {
     stopped: BTreeMap<Epoch, Instant>,
     clock: PartnerClock,
     frames: LastFrames<String>,
+    stranded: loading::Stranded,
+    loading: Option<loading::Loading>,
 }
 
 struct Driver {
@@ -261,7 +261,7 @@ impl Driver {
         loop {
             tokio::select! {
                 order = orders.recv() => match order {
-                    Some(Order::Disks(disks)) => self.spec.disks = disks,
+                    Some(Order::Disks(disks, firmware)) => (self.spec.disks, self.spec.firmware_disk) = (disks, firmware),
                     Some(Order::Describe(make_spec)) => self.spec.make_spec = make_spec,
                     Some(Order::Stream(channel, stream)) => self.take_stream(channel, *stream),
                     Some(Order::Disk(notice)) => self.on_disk(notice),
@@ -362,8 +362,12 @@ impl Driver {
                 }
             }
             Inner::Tried(session, loaded) => self.first_tried(session, loaded),
+            Inner::Loaded(session, loaded) => self.loaded(session, loaded),
             Inner::QemuGone(session) => {
-                if self.held.as_ref().is_some_and(|held| held.session == session) {
+                // A loading that fails has QEMU's own words.
+                let is_loading =
+                    |held: &Held| held.loading.as_ref().is_some_and(|load| !matches!(load.peek(), Some(Ok(_))));
+                if self.held.as_ref().is_some_and(|held| held.session == session && !is_loading(held)) {
                     self.fail("the QEMU that waits here has ended; its log says why");
                 }
             }
@@ -386,7 +390,7 @@ impl Driver {
         };
         let applier = Applier::start(session, Arc::clone(&prepared.image), self.notices.clone());
         let applier = applier.map_err(|error| error.to_string());
-        let applier = match applier.and_then(|applier| prepared.check(&begun.shape, &begun.devices).map(|()| applier)) {
+        let applier = match applier.and_then(|applier| prepared.check(&begun.devices).map(|()| applier)) {
             Ok(applier) => applier,
             Err(why) => {
                 end(prepared.qemu.guest()).await;
@@ -405,7 +409,23 @@ impl Driver {
         let decided = (Epoch::NONE, std::time::Instant::now());
         let (staged, stopped, clock) = (BTreeMap::new(), BTreeMap::new(), PartnerClock::default());
         let (spare, frames) = (Some(spare), LastFrames::default());
-        self.held = Some(Held { session, qemu, spare, image, applier, staged, decided, stopped, clock, frames });
+        self.held = Some(Held {
+            session,
+            qemu,
+            spare,
+            image,
+            applier,
+            staged,
+            decided,
+            stopped,
+            clock,
+            frames,
+            stranded: loading::Stranded::default(),
+            loading: None,
+        });
+        if let Some(lane) = &self.lane {
+            lane.send(LaneMessage::CanClose { session });
+        }
         reach(Step::StandbyPrepared);
         self.tell(StandbyEvent::Begin { session, disks: begun.disks.into_iter().collect() });
     }
@@ -490,6 +510,7 @@ impl Driver {
             }
             StandbyAction::Confirm { session, epoch, echo } => self.confirm(session, epoch, echo),
             StandbyAction::Refuse { session } => self.refuse(session, self.why.clone()),
+            StandbyAction::Load { epoch } => self.load(epoch),
             StandbyAction::GoOn { epoch } => self.go_on(epoch),
             StandbyAction::CannotGoOn => {
                 if self.why.is_empty() {
@@ -521,20 +542,6 @@ impl Driver {
         if let Some(lane) = &self.lane {
             lane.send(LaneMessage::Confirm { session, epoch, echo });
         }
-    }
-
-    fn go_on(&mut self, epoch: Epoch) {
-        let (Some(outcome), Some(held)) = (self.outcome.take(), self.held.take()) else { return };
-        reach(Step::TakeoverApplied);
-        let state = held.image.lock().expect("the image's lock is held by code that does not panic").state().to_vec();
-        let whole_since = held.decided.1;
-        let told = held.stopped.get(&epoch).and_then(|reading| held.clock.here(*reading));
-        let stopped_at = told.unwrap_or_else(|| boot_time().before(whole_since.elapsed()));
-        let decoded = held.frames.to_repeat(epoch).into_iter().filter_map(|frame| BASE64_STANDARD.decode(frame).ok());
-        let last_frames = decoded.map(Into::into).collect();
-        let taken = TakenOver { qemu: held.qemu, state, epoch, whole_since, stopped_at, last_frames };
-        // The AM is ending if it does not listen; the next one finds that the guest is not running.
-        let _ = outcome.send(Ok(taken));
     }
 
     fn cannot_go_on(&mut self) {

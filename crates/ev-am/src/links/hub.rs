@@ -23,6 +23,8 @@ use ev_wire::transport::{Admission, StrangerLimits};
 
 /// Pause before a path is dialled again.
 const DIAL_PAUSE: Duration = Duration::from_millis(150);
+/// The first such pause, which doubles each time. After a move, the guest's writes wait until the old host accepts links.
+const DIAL_PAUSE_FIRST: Duration = Duration::from_millis(5);
 /// Pause before an address is bound again: it may be missing while its network is down.
 const BIND_PAUSE: Duration = Duration::from_millis(500);
 /// Most handshakes at once; more connections wait in the kernel.
@@ -421,6 +423,7 @@ async fn keep_control(
     let address = spec.dial[path];
     // Since the last link: several reasons may take turns.
     let mut said = BTreeSet::new();
+    let mut pause = DIAL_PAUSE_FIRST;
     loop {
         let hello = LinkHello { vm: spec.vm, purpose: Purpose::Control };
         match dial::dial(&spec.tls, address, spec.partner, hello).await {
@@ -442,7 +445,8 @@ async fn keep_control(
                 }
             }
         }
-        sleep(DIAL_PAUSE).await;
+        sleep(pause).await;
+        pause = (pause * 2).min(DIAL_PAUSE);
     }
 }
 

@@ -1,5 +1,7 @@
 //! The task: tells the engine what happens, and does what it wants.
 
+mod answers;
+mod closing;
 mod pausing;
 mod streams;
 
@@ -7,8 +9,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ev_checkpoint::{Cut, LaneMessage, MemoryStream, ShipNotice, Shipper};
-use ev_core::checkpoint::{Action, Epoch, Event, Output, PaceLimits, Phase, Primary, Proposal, Session, Standing};
+use ev_checkpoint::{Cut, LaneMessage, MemoryStream, ShipNotice};
+use ev_core::checkpoint::{
+    Action, Epoch, Event, Goal, Output, PaceLimits, Phase, Primary, Proposal, Session, Standing,
+};
 use ev_core::report::{Level3Report, Level3State};
 use ev_failpoint::{Step, reach};
 use ev_mirror::gate::Gate;
@@ -23,7 +27,7 @@ use super::timer::Timer;
 use super::troubles::{MISSED, Troubles};
 use super::work::{self, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
 use super::{ActiveNotice, ActiveSpec, Order, Origin, Wish};
-use crate::checkpoint::lane::{Lane, LaneEvent};
+use crate::checkpoint::lane::Lane;
 use crate::checkpoint::stats::{Board, Stats};
 use crate::checkpoint::turns::Turn;
 use crate::checkpoint::{QUEUE_MAX, all};
@@ -63,6 +67,7 @@ pub struct Driver {
     heard: Arc<Gate>,
     wish: Wish,
     is_moving: bool,
+    goal: Goal,
     lane: Option<Lane>,
     lanes: u64,
     memory: Option<(MemoryStream, Cut)>,
@@ -125,6 +130,7 @@ impl Driver {
             heard,
             wish: Wish::No("it is being prepared".to_owned()),
             is_moving: false,
+            goal: Goal::Protect,
             lane: None,
             lanes: 0,
             memory: None,
@@ -183,7 +189,8 @@ impl Driver {
                 }
             }
             Phase::Protected if self.is_quiet() => CLOCK_INTERVAL.saturating_sub(self.clock_at.elapsed()).max(TICK_ON),
-            Phase::Filling | Phase::Joining | Phase::Protected | Phase::Parting => TICK_ON,
+            Phase::Filling | Phase::Joining | Phase::Protected | Phase::Parting | Phase::Releasing => TICK_ON,
+            Phase::Closing => TICK_WAITING,
             Phase::Off if self.wish == Wish::Yes => TICK_ON,
             Phase::Off => TICK_OFF,
         }
@@ -219,6 +226,9 @@ impl Driver {
         }
         let rested = self.engine.waits_for_rest(boot_time()) && self.may_pause_often();
         self.tell(if rested { Event::Rested } else { Event::Tick });
+        if self.engine.phase() == Phase::Closing {
+            self.send_stranded_frames();
+        }
         let state = self.state();
         self.report.renew(state, &self.stats, &self.spec.hold);
     }
@@ -234,14 +244,14 @@ impl Driver {
     fn may_synchronise(&mut self) -> bool {
         let phase = self.engine.phase();
         let is_ready = phase != Phase::Off || self.linked && Instant::now() >= self.retry_at;
-        if self.wish != Wish::Yes || !is_ready || matches!(phase, Phase::Protected | Phase::Parting) {
+        if self.wish != Wish::Yes || !is_ready || !matches!(phase, Phase::Off | Phase::Filling | Phase::Joining) {
             self.turn.give_up();
         }
         self.wish == Wish::Yes
             && match phase {
                 Phase::Off => is_ready && self.turn.wait(&self.spec.limits.turns),
-                Phase::Filling | Phase::Joining | Phase::Protected => true,
-                Phase::Parting => false,
+                Phase::Filling | Phase::Joining | Phase::Protected | Phase::Closing => true,
+                Phase::Parting | Phase::Releasing => false,
             }
     }
 
@@ -258,15 +268,16 @@ impl Driver {
             }
             (Phase::Filling, _) => Level3State::Synchronising,
             (Phase::Joining, _) => Level3State::Joining,
-            (Phase::Protected, _) => Level3State::Protected,
-            (Phase::Parting, _) => Level3State::Parting,
+            (Phase::Protected | Phase::Closing, _) => Level3State::Protected,
+            (Phase::Parting | Phase::Releasing, _) => Level3State::Parting,
         }
     }
 
     fn obey(&mut self, order: Order) {
         match order {
             Order::Wish(wish) => self.wish = wish,
-            Order::Record { standing, is_moving } => {
+            Order::Record { standing, goal, is_moving } => {
+                self.set_goal(goal);
                 self.is_moving = is_moving;
                 self.record(standing);
             }
@@ -315,63 +326,6 @@ impl Driver {
     fn notify(&self, notice: ActiveNotice) {
         if self.notices.try_send(notice).is_err() {
             tracing::warn!(?notice, "the AM takes no notice of the checkpoints");
-        }
-    }
-
-    fn on_lane(&mut self, event: LaneEvent) {
-        let number = match &event {
-            LaneEvent::Message(number, _) | LaneEvent::Down(number) => *number,
-        };
-        if self.lane.as_ref().is_none_or(|lane| lane.number() != number) {
-            return;
-        }
-        match event {
-            LaneEvent::Down(_) => {
-                self.lane = None;
-                self.unlink("the link was lost");
-            }
-            LaneEvent::Message(_, LaneMessage::Confirm { session, epoch, echo }) => {
-                if epoch == Epoch::NONE {
-                    self.opened(session);
-                }
-                if epoch > Epoch::FIRST {
-                    reach(Step::ActiveConfirmed);
-                }
-                let confirmed = Event::Confirmed { session, epoch, echo };
-                self.early_confirmation = (epoch == self.engine.running()).then_some(confirmed);
-                self.tell(confirmed);
-            }
-            LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
-                if self.work.as_ref().is_some_and(|work| work.session == session) {
-                    tracing::warn!(%session, why, "the standby can't go on with the session");
-                    self.end_because(&why);
-                } else if self.last_session == Some(session) && self.stats.last_end.as_deref() == Some(DISK_LINK_LOST) {
-                    // A standby that refuses also closes the links of its disks, and that can be noticed first.
-                    self.stats.last_end = Some(why);
-                }
-                self.tell(Event::Refused { session });
-            }
-            LaneEvent::Message(_, message) => {
-                tracing::warn!(?message, "the standby said what only an active side says")
-            }
-        }
-    }
-
-    /// The standby's memory is there and empty: all of ours goes out.
-    fn opened(&mut self, session: Session) {
-        let Some(work) = self.work.as_mut().filter(|work| work.session == session && !work.opened) else { return };
-        let (Some(capture), Some(stream)) = (&work.capture, self.memory.take()) else { return };
-        work.opened = true;
-        let memory = Arc::clone(capture.tracker().memory());
-        let shipper = Shipper::start(session, memory.layout().pages(), stream, self.ship.clone());
-        let rate = self.spec.limits.bytes_per_s;
-        let filling = shipper.map_err(|error| error.to_string()).and_then(|shipper| {
-            let filling = shipper.fill(memory, rate).map_err(|error| error.to_string());
-            work.shipper = Some(shipper);
-            filling
-        });
-        if let Err(why) = filling {
-            self.failed(&why);
         }
     }
 
@@ -493,6 +447,17 @@ impl Driver {
                 }
                 self.work_on();
             }
+            Action::CaptureLast { epoch } => {
+                self.work.iter_mut().for_each(|work| work.last_epoch = Some(epoch));
+                self.perform(Action::Capture { epoch });
+            }
+            Action::CatchUp => self.catch_up(),
+            Action::Load { epoch } => self.load(epoch),
+            Action::Resume => {
+                // Nothing repeats this notice, so it waits for room.
+                let notices = self.notices.clone();
+                tokio::spawn(async move { notices.send(ActiveNotice::Resume).await });
+            }
             Action::Brake => self.brake(),
             Action::Release(Output::Through(Epoch::NONE)) => self.spec.hold.hold_from(Epoch::FIRST),
             Action::Release(Output::Through(epoch)) => {
@@ -546,10 +511,22 @@ impl Driver {
         self.troubles.note_tracking(None);
         let why = work.why.clone().unwrap_or_else(|| match &self.wish {
             Wish::No(why) => why.clone(),
+            Wish::Yes if work.last_epoch.is_some() && self.goal == Goal::HandOver => {
+                "the new host did not answer in time".to_owned()
+            }
+            Wish::Yes if self.goal == Goal::Release => Wish::NOT_ASKED.to_owned(),
             Wish::Yes => "the standby was silent, or the pool counts on it no more".to_owned(),
         });
+        if self.goal == Goal::HandOver && work.last_epoch.is_some() && !work.is_loaded {
+            self.stats.not_loaded = Some(why.clone());
+            self.set_goal(self.goal);
+        }
         (self.last_session, self.stats.last_end) = (Some(work.session), Some(why.clone()));
-        tracing::warn!(session = %work.session, why, "the session with the standby is over");
+        if work.is_loaded || self.goal == Goal::Release {
+            tracing::info!(session = %work.session, "the session with the standby is closed");
+        } else {
+            tracing::warn!(session = %work.session, why, "the session with the standby is over");
+        }
         if let Some(lane) = &self.lane {
             lane.send(LaneMessage::End { session: work.session });
         }

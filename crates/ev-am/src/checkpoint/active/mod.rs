@@ -13,7 +13,7 @@ mod work;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ev_core::checkpoint::{Proposal, Standing};
+use ev_core::checkpoint::{Goal, Proposal, Standing};
 use ev_core::report::{Level3Report, Level3State};
 use ev_net::OutputHold;
 use ev_vm::Guest;
@@ -79,6 +79,8 @@ impl Wish {
 pub enum ActiveNotice {
     /// A change of the record is wished for. Repeated until it is seen in a record.
     Propose(Proposal),
+    /// The guest was left stopped, and stays on this host.
+    Resume,
     /// This stream is used up or broken: a new one is wanted.
     StreamDown(Channel),
 }
@@ -86,7 +88,7 @@ pub enum ActiveNotice {
 /// What the AM tells the task.
 enum Order {
     Wish(Wish),
-    Record { standing: Standing, is_moving: bool },
+    Record { standing: Standing, goal: Goal, is_moving: bool },
     Disks(DiskHandles),
     Limits(Limits),
     Stream(Channel, Box<Stream>),
@@ -128,8 +130,8 @@ impl Active {
     }
 
     /// What the newest record allows the other host, and whether the VM is being moved.
-    pub fn record(&self, standing: Standing, is_moving: bool) {
-        self.order(Order::Record { standing, is_moving });
+    pub fn record(&self, standing: Standing, goal: Goal, is_moving: bool) {
+        self.order(Order::Record { standing, goal, is_moving });
     }
 
     pub fn disks(&self, disks: DiskHandles) {

@@ -60,6 +60,10 @@ pub struct Work {
     pub last_pages: usize,
     /// [`Self::disk_bytes`] at the last checkpoint.
     pub disk_bytes_before: u64,
+    /// The guest stays stopped at the end of this epoch.
+    pub last_epoch: Option<Epoch>,
+    /// The standby has loaded the guest.
+    pub is_loaded: bool,
     /// What is known of why it ends.
     pub why: Option<String>,
 }
@@ -90,6 +94,9 @@ pub enum Done {
     Passed(Result<(Capture, EpochBuffer, PassReport), String>),
     /// The caches of the disks were written out, in this time.
     Flushed(Duration),
+    CaughtUp {
+        ok: bool,
+    },
     /// For how long it stood still.
     Braked(Capture, Result<Duration, String>),
     /// The capture comes back if it is of further use.
@@ -139,6 +146,8 @@ impl Work {
             pending: None,
             last_pages: 0,
             disk_bytes_before: 0,
+            last_epoch: None,
+            is_loaded: false,
             why: None,
         }
     }

@@ -18,9 +18,10 @@ impl Driver {
                 match prepare::fits(&self.spec, &qemu, &machine).await {
                     Ok(guest) => {
                         let qemu = self.spec.qemu.clone();
-                        let preparing =
-                            tokio::spawn(async move { prepare::prepare(&qemu, &guest, accelerator.as_deref()).await });
-                        self.begun = Some(Begun { session, disks, shape, devices, preparing });
+                        let preparing = tokio::spawn(async move {
+                            prepare::prepare(&qemu, &guest, shape, accelerator.as_deref()).await
+                        });
+                        self.begun = Some(Begun { session, disks, devices, preparing });
                     }
                     Err(why) => self.refuse(session, why),
                 }
@@ -51,8 +52,17 @@ impl Driver {
                     self.why = before;
                 }
             }
+            LaneMessage::Load { session, epoch } => self.tell(StandbyEvent::Load { session, epoch }),
+            LaneMessage::Stranded { session, sent, arrived } => {
+                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
+                    held.stranded.add(&sent, &arrived);
+                }
+            }
             LaneMessage::End { session } => tracing::info!(%session, "the active side has ended the session"),
-            message @ (LaneMessage::Confirm { .. } | LaneMessage::Refuse { .. }) => {
+            message @ (LaneMessage::Confirm { .. }
+            | LaneMessage::Refuse { .. }
+            | LaneMessage::CanClose { .. }
+            | LaneMessage::Loaded { .. }) => {
                 tracing::warn!(?message, "the active side said what only a standby says");
             }
         }

@@ -16,6 +16,7 @@ fn driver() -> Driver {
         disks: Vec::new(),
         storage_timeout: APPLY_TIME_MAX,
         heard: None,
+        firmware_disk: None,
     };
     Driver::new(spec, mpsc::channel(QUEUE_MAX).0)
 }
@@ -45,9 +46,9 @@ fn preparing() -> (Driver, Arc<AtomicBool>) {
         flag.store(true, Ordering::Relaxed);
         Err("it is needed no more".to_owned())
     });
-    let (shape, devices) = (MemoryShape(Vec::new()), BTreeSet::new());
+    let devices = BTreeSet::new();
     let mut driver = driver();
-    driver.begun = Some(Begun { session: SESSION, disks: vec![DISK], shape, devices, preparing });
+    driver.begun = Some(Begun { session: SESSION, disks: vec![DISK], devices, preparing });
     (driver, has_ended)
 }
 

@@ -5,7 +5,6 @@
 
 use std::time::{Duration, Instant};
 
-use base64::prelude::{BASE64_STANDARD, Engine};
 use ev_checkpoint::LaneMessage;
 use ev_core::checkpoint::{Epoch, Event, Session};
 use ev_failpoint::{Step, reach};
@@ -15,6 +14,7 @@ use ev_wire::lease::boot_time;
 use super::Driver;
 use crate::checkpoint::active::pauses::{empty_caches, made_durable};
 use crate::checkpoint::active::work::{self, Captured, Done, Inner, Pending};
+use crate::checkpoint::lane::encode_frames;
 
 /// A guest can change much memory in this time.
 const LONG_FLUSH: Duration = Duration::from_millis(100);
@@ -57,8 +57,12 @@ impl Driver {
         }
     }
 
-    fn checkpoint(&mut self, epoch: Epoch, capture: Capture, buffer: EpochBuffer) {
+    fn checkpoint(&mut self, epoch: Epoch, mut capture: Capture, buffer: EpochBuffer) {
         let Some(work) = &mut self.work else { return };
+        if work.last_epoch == Some(epoch) {
+            capture.make_next_the_last();
+            self.spec.hold.note_arrivals();
+        }
         let (session, inner) = (work.session, self.inner.clone());
         // The first pause of a session sets the counts back.
         work.disk_bytes_before = if epoch == Epoch::FIRST { 0 } else { work.disk_bytes() };
@@ -114,12 +118,13 @@ impl Driver {
             Done::Started(started) if current => self.started(started),
             Done::Passed(passed) if current => self.passed(passed),
             Done::Flushed(time) if current => self.flushed(session, time),
+            Done::CaughtUp { ok } if current => self.caught_up(session, ok),
             Done::Captured(epoch, Ok(captured)) => self.send(session, epoch, captured),
             Done::Durable { epoch, pause } => self.durable(epoch, pause),
             Done::Braked(capture, braked) => self.braked(session, capture, braked),
             // Also of a session that is over: the engine waits for the end of the pause.
             Done::Captured(_, Err(why)) => self.failed(&why),
-            Done::Started(_) | Done::Passed(_) | Done::Flushed(_) => {}
+            Done::Started(_) | Done::Passed(_) | Done::Flushed(_) | Done::CaughtUp { .. } => {}
         }
     }
 
@@ -132,7 +137,7 @@ impl Driver {
             let is_current = self.work.as_ref().is_some_and(|work| work.session == session);
             let frames = if is_current { self.spec.hold.take_last_frames(epoch) } else { Vec::new() };
             if !frames.is_empty() && epoch > Epoch::FIRST {
-                let frames = frames.iter().map(|frame| BASE64_STANDARD.encode(frame)).collect();
+                let frames = encode_frames(&frames);
                 lane.send(LaneMessage::Frames { session, epoch, frames });
             }
         }

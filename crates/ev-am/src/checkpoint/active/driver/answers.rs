@@ -1,0 +1,71 @@
+//! What the active side does with each message of the standby.
+
+use std::sync::Arc;
+
+use ev_checkpoint::{LaneMessage, Shipper};
+use ev_core::checkpoint::{Epoch, Event, Session};
+use ev_failpoint::{Step, reach};
+
+use super::{DISK_LINK_LOST, Driver};
+use crate::checkpoint::lane::LaneEvent;
+
+impl Driver {
+    pub(super) fn on_lane(&mut self, event: LaneEvent) {
+        let number = match &event {
+            LaneEvent::Message(number, _) | LaneEvent::Down(number) => *number,
+        };
+        if self.lane.as_ref().is_none_or(|lane| lane.number() != number) {
+            return;
+        }
+        match event {
+            LaneEvent::Down(_) => {
+                self.lane = None;
+                self.unlink("the link was lost");
+            }
+            LaneEvent::Message(_, LaneMessage::Confirm { session, epoch, echo }) => {
+                if epoch == Epoch::NONE {
+                    self.opened(session);
+                }
+                if epoch > Epoch::FIRST {
+                    reach(Step::ActiveConfirmed);
+                }
+                let confirmed = Event::Confirmed { session, epoch, echo };
+                self.early_confirmation = (epoch == self.engine.running()).then_some(confirmed);
+                self.tell(confirmed);
+            }
+            LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
+                if self.work.as_ref().is_some_and(|work| work.session == session) {
+                    tracing::warn!(%session, why, "the standby can't go on with the session");
+                    self.end_because(&why);
+                } else if self.last_session == Some(session) && self.stats.last_end.as_deref() == Some(DISK_LINK_LOST) {
+                    // A standby that refuses also closes the links of its disks, and that can be noticed first.
+                    self.stats.last_end = Some(why);
+                }
+                self.tell(Event::Refused { session });
+            }
+            LaneEvent::Message(_, LaneMessage::CanClose { session }) => self.tell(Event::CanClose { session }),
+            LaneEvent::Message(_, LaneMessage::Loaded { session }) => self.loaded(session),
+            LaneEvent::Message(_, message) => {
+                tracing::warn!(?message, "the standby said what only an active side says")
+            }
+        }
+    }
+
+    /// The standby's memory is there and empty: all of ours goes out.
+    fn opened(&mut self, session: Session) {
+        let Some(work) = self.work.as_mut().filter(|work| work.session == session && !work.opened) else { return };
+        let (Some(capture), Some(stream)) = (&work.capture, self.memory.take()) else { return };
+        work.opened = true;
+        let memory = Arc::clone(capture.tracker().memory());
+        let shipper = Shipper::start(session, memory.layout().pages(), stream, self.ship.clone());
+        let rate = self.spec.limits.bytes_per_s;
+        let filling = shipper.map_err(|error| error.to_string()).and_then(|shipper| {
+            let filling = shipper.fill(memory, rate).map_err(|error| error.to_string());
+            work.shipper = Some(shipper);
+            filling
+        });
+        if let Err(why) = filling {
+            self.failed(&why);
+        }
+    }
+}
