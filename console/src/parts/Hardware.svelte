@@ -8,6 +8,7 @@
   import Care from "./Care.svelte";
   import Cd from "./Cd.svelte";
   import CpuModel from "./CpuModel.svelte";
+  import MachineType from "./MachineType.svelte";
   import Devices from "./Devices.svelte";
   import DeviceTable from "./DeviceTable.svelte";
   import Fold from "./Fold.svelte";
@@ -40,7 +41,8 @@
       {/if}
       <tr><th scope="row">Start order</th><td>{vm.start_order} <small>lower numbers start earlier</small></td></tr>
       {#if labelsOf(vm).length}<tr><th scope="row">Labels</th><td>{labelsOf(vm).join(", ")}</td></tr>{/if}
-      <tr><th scope="row">Machine</th><td>{vm.machine}, {vm.firmware === "uefi" ? "UEFI" : vm.firmware} <small>{vm.accelerator ?? ""}</small></td></tr>
+      <tr><th scope="row">Machine</th><td>{vm.machine}, {vm.firmware === "uefi" ? "UEFI" : vm.firmware} <small>{vm.accelerator ?? ""}{vm.qemu_version ? `, QEMU ${vm.qemu_version}` : ""}</small>
+          {#if vm.next_machine}<small>at its next start {vm.next_machine}</small>{/if}</td></tr>
       <tr><th scope="row">UUID</th><td><code>{vm.uuid}</code></td></tr>
     </tbody>
   </table>
@@ -52,6 +54,7 @@
     <Fold title="Make a disk larger"><Grow {vm} /></Fold>
     <Fold title="Change name, labels, processors, memory or start order"><Size {vm} /></Fold>
     <Fold title="Change the processor model"><CpuModel {vm} /></Fold>
+    <Fold title="Change the machine type"><MachineType {vm} /></Fold>
     <!-- The console's search can open this part of the page. -->
     <Fold title="Change the CD" open={router.chosen("do") === "cd"}><Cd {vm} /></Fold>
     {#if vm.devices}<Fold title="Change the kind of network adapters or disks, the CD with drivers, TPM or watchdog"><Devices {vm} /></Fold>{/if}

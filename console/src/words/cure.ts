@@ -64,6 +64,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
       return { name: "Look at the networks", address: pageOf("settings", "networks") };
     case "vm-failing":
       return { name: "See what happened", address: pageOf("vms", object, "events") };
+    case "machine-type-old":
     case "vm-stuck":
     case "memory-not-held":
     case "vm-trouble":

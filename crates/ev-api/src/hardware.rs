@@ -73,6 +73,9 @@ pub struct VmChange {
     /// A processor model of QEMU, or `best` for the best one that all its hosts have. From the next start on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_model: Option<String>,
+    /// A machine type of QEMU, or `newest` for the newest one that all hosts have. From the next start on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
     /// Lower starts earlier.
     #[serde(default)]
     pub start_order: Option<u32>,

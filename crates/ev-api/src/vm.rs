@@ -238,6 +238,12 @@ pub struct VmView {
     /// The processor model that its next start gives it, if that is another one.
     #[serde(default)]
     pub next_cpu_model: Option<String>,
+    /// The machine type from the next start on, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next_machine: Option<String>,
+    /// The version of QEMU that runs the guest. A move or a restart brings it to the installed one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub qemu_version: Option<String>,
     /// A better processor model that all its hosts have. Set `cpu_model` to `best` to get it.
     #[serde(default)]
     pub better_cpu_model: Option<String>,

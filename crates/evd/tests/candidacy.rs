@@ -106,12 +106,12 @@ async fn another_qemu_is_refused_with_both_versions_until_it_is_upgraded() {
     a.create_pool().await;
     let client = a.local();
     let vm: VmView = client.ask(CreateVm { new: tiny("db01") }).await.unwrap().vm;
-    install_qemu(&qemu, Some("99.1.2"), &vm.machine);
+    install_qemu(&qemu, Some("7.2.0"), &vm.machine);
     let evd = Path::new(env!("CARGO_BIN_EXE_evd"));
     let b = Host::start_as(2, evd, &format!("qemu = '{}'\n", qemu.display()));
     b.join(&a.token().await).await.unwrap();
 
-    let view = at_level_3(&client, |view| has_reason(view, &["host2 has QEMU 99.1.2"])).await;
+    let view = at_level_3(&client, |view| has_reason(view, &["host2 has QEMU 7.2.0"])).await;
     assert!(has_reason(&view, &["does not have the VM's machine type", &vm.machine]), "{view:?}");
     let request = Protect { level: 3, host: None, overwrite: Vec::new() };
     let protect = async || {

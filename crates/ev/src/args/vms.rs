@@ -68,7 +68,8 @@ pub struct VmImportArgs {
 
 #[derive(Debug, Args)]
 #[group(id = "change", required = true, multiple = true, args = [
-    "name", "labels", "vcpus", "cpu", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic", "disk_bus",
+    "name", "labels", "vcpus", "cpu", "machine", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
+    "disk_bus",
     "tpm", "watchdog",
 ])]
 #[command(after_help = "Examples:
@@ -100,6 +101,9 @@ pub struct VmSetArgs {
     /// Processor model of QEMU, such as EPYC-Rome-v2 or Haswell-v4,-avx2; `best` for the best one that its hosts have
     #[arg(long, value_name = "best|MODEL")]
     pub cpu: Option<String>,
+    /// Machine type of QEMU, such as pc-q35-10.0; `newest` for the newest one that all hosts have
+    #[arg(long, value_name = "newest|TYPE")]
+    pub machine: Option<String>,
     /// Memory, such as 4G. A plain number is MiB
     #[arg(long, value_name = "SIZE", value_parser = memory_mib)]
     pub memory: Option<u32>,

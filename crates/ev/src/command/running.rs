@@ -238,10 +238,11 @@ fn processor(vm: &VmView) -> String {
 
 fn hardware(vm: &VmView) -> String {
     let size = |vcpus: u16, memory_mib: u32| format!("{vcpus} vCPUs, {memory_mib} MiB");
-    let next = vm
-        .next_size
-        .map_or_else(String::new, |next| format!("; from the next start on: {}", size(next.vcpus, next.memory_mib)));
-    format!("{}, {}, {}{next}", size(vm.vcpus, vm.memory_mib), vm.firmware, vm.machine)
+    let next_size = vm.next_size.map(|next| size(next.vcpus, next.memory_mib));
+    let next = next_size.into_iter().chain(vm.next_machine.clone()).collect::<Vec<_>>().join(", ");
+    let next = if next.is_empty() { next } else { format!("; from the next start on: {next}") };
+    let qemu = vm.qemu_version.as_ref().map_or_else(String::new, |version| format!(" on QEMU {version}"));
+    format!("{}, {}, {}{qemu}{next}", size(vm.vcpus, vm.memory_mib), vm.firmware, vm.machine)
 }
 
 /// What is to be said of a device that the guest does not have for good.

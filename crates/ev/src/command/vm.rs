@@ -193,6 +193,7 @@ pub async fn set(client: &Client, format: Format, arguments: VmSetArgs) -> Resul
         vcpus: arguments.vcpus,
         memory_mib: arguments.memory,
         cpu_model: arguments.cpu,
+        machine: arguments.machine,
         start_order: arguments.start_order,
         labels: super::pool::replacing(arguments.labels),
     };

@@ -174,6 +174,14 @@ impl Live {
         found.map(|((vm, _), _)| *vm).collect()
     }
 
+    /// The version of QEMU that runs each guest on a host.
+    #[must_use]
+    pub fn guest_qemus(&self, host: HostId) -> BTreeMap<VmId, String> {
+        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let of_host = reports.iter().filter(|((_, from), _)| *from == host);
+        of_host.filter_map(|((vm, _), noted)| Some((*vm, noted.fresh(FRESH)?.qemu.clone()?))).collect()
+    }
+
     /// The fresh status of a host.
     #[must_use]
     pub fn status_of(&self, host: HostId) -> Option<HostStatus> {

@@ -261,6 +261,7 @@ pub fn report(vm: VmId, host: HostId) -> AmReport {
         troubles: Vec::new(),
         addresses: Vec::new(),
         inside: None,
+        qemu: None,
         snapshots: Vec::new(),
         features: FeatureLevel::SUPPORTED,
     }

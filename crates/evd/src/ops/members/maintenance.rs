@@ -45,6 +45,8 @@ impl Known {
                 available_mib: said.available_mib,
                 link: None,
                 old_managers: member.live.old_managers(host, FeatureLevel::MOVES),
+                needs_same_qemu: member.live.old_managers(host, FeatureLevel::NEWER_STANDBYS),
+                guest_qemus: member.live.guest_qemus(host),
             }
         };
         let hosts = state.hosts().map(|host| (host.id, facts(host.id))).collect();

@@ -1,6 +1,8 @@
 //! Moves of running VMs to another host. Everything that could prevent one is named before anything is changed. Then the pool master carries
 //! it out (`ev_core::availability::master`).
 
+use std::time::{Duration, Instant};
+
 use ev_api::vm::{Done, VmMove};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
@@ -8,6 +10,7 @@ use ev_core::ids::HostId;
 use ev_core::move_cost::{MoveCost, span};
 use ev_core::moves::{Room, Situation, Transfer, first_accepted, targets, transfer};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, PoolState, Refusal};
+use ev_core::qemu_versions::one_way_note;
 use ev_core::vm::{Level, Vm};
 
 use crate::errors::refuse;
@@ -16,7 +19,24 @@ use crate::ops::vm::device_work;
 use crate::ops::{Call, jobs, resolve};
 use crate::pool::refusals::of_state;
 
+/// Longest time for which a request waits for a step of a move, and the pause between two looks.
+const STEP_TIME_MAX: Duration = Duration::from_secs(20);
+const LOOK: Duration = Duration::from_millis(10);
+
+/// The pool master ends such a move within a moment.
+pub(super) fn has_arrived(vm: &Vm) -> bool {
+    vm.moving.is_some_and(|moving| vm.authority.active == Some(moving.to))
+}
+
+pub(super) async fn wait_while(call: &Call, text: &str, holds: fn(&Vm) -> bool) {
+    let start = Instant::now();
+    while resolve::vm(&call.state(), text).is_ok_and(holds) && start.elapsed() < STEP_TIME_MAX {
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
 pub async fn begin(call: &Call, text: &str, request: VmMove) -> Result<Done, ApiError> {
+    wait_while(call, text, has_arrived).await;
     let state = call.state();
     let vm = resolve::vm(&state, text)?;
     let home = vm.authority.active.filter(|_| vm.authority.power != Power::Off);
@@ -60,7 +80,7 @@ pub async fn begin(call: &Call, text: &str, request: VmMove) -> Result<Done, Api
     let id = vm.id;
     let command = if request.restart { Command::VmMoveByRestart { id, to } } else { Command::VmMove { id, to } };
     let job = jobs::begin(call, id, JobKind::Move { to }, Some(command)).await?;
-    Ok(Done { notes: vec![note], job })
+    Ok(Done { notes: std::iter::once(note).chain(one_way_note(&state, vm, to)).collect(), job })
 }
 
 pub async fn cancel(call: &Call, text: &str) -> Result<Done, ApiError> {

@@ -8,8 +8,8 @@ use ev_core::features::FeatureLevel;
 use ev_core::ids::HostId;
 use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_core::processor::{self, ModelError};
+use ev_core::qemu_versions::MachineError;
 use ev_core::vm::Vm;
-use ev_vm::qemu::machine_version;
 
 use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
@@ -29,26 +29,13 @@ pub fn least_used<'a>(member: &Member, state: &'a PoolState, not: &BTreeSet<Host
     state.hosts_by_use().into_iter().find(|host| !not.contains(&host.id) && can_take(host))
 }
 
-/// Versions of `pc-q35` that a host's QEMU has, as numbers.
-fn versions(host: &PoolMember) -> BTreeSet<(u32, u32)> {
-    host.machines.iter().filter_map(|name| machine_version(name)).collect()
-}
-
-/// The newest versioned machine type that all hosts have, so that any of them can take the VM over.
-///
-/// # Errors
-/// There is none in common.
-pub fn machine(state: &PoolState, home: &PoolMember) -> Result<String, ApiError> {
-    let mut common = versions(home);
-    for host in state.hosts() {
-        let has = versions(host);
-        common.retain(|version| has.contains(version));
+/// Says why a VM can't get a machine type.
+pub fn no_machine(error: &MachineError) -> ApiError {
+    match error {
+        MachineError::Unknown(_) => ApiError::new(ErrorCode::Invalid, error.to_string()),
+        MachineError::Lacks { .. } | MachineError::NoneInCommon => ApiError::new(ErrorCode::Refused, error.to_string())
+            .hint("install QEMU of a similar version on all hosts; ev host-list shows them"),
     }
-    let newest = common.last().ok_or_else(|| {
-        ApiError::new(ErrorCode::Refused, "the hosts' QEMUs have no machine type (pc-q35-…) in common")
-            .hint("install QEMU of a similar version on all hosts; ev host-list shows them")
-    })?;
-    Ok(format!("pc-q35-{}.{}", newest.0, newest.1))
 }
 
 /// The processor model for a new VM (`vm` is `None`) or an existing one. `asked` is what a person has typed.

@@ -49,7 +49,9 @@ pub async fn candidacy(call: &Call, vm: &str) -> Result<Vec<CandidacyView>, ApiE
 fn against(member: &Member, state: &PoolState, vm: &Vm, level: Level, partner: &PoolMember) -> Vec<String> {
     let status = member.live.status_of(partner.id);
     let home = stays(state, vm).and_then(|home| member.live.status_of(home));
+    let guest_qemu = vm.authority.active.and_then(|host| member.live.guest_qemus(host).remove(&vm.id));
     let question = Question {
+        guest_qemu: guest_qemu.as_deref(),
         vm,
         level,
         partner,

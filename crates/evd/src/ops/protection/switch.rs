@@ -1,15 +1,16 @@
 //! The role switch at Level 3: the guest goes on from its memory on the other host while both live.
 //!
-//! It is what the pool master does when the active host dies, asked for by a person: nothing that the outside has seen is undone, and the host
-//! that was active becomes the standby by itself.
+//! It is a move that has no memory to send. The host that was active becomes the standby automatically.
 
 use ev_api::vm::{Done, SwitchTo};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::authority::{AuthorityChange, Power};
+use ev_core::authority::Power;
 use ev_core::ids::HostId;
-use ev_core::pool::{Command, JobKind, PoolState};
+use ev_core::pool::{JobKind, PoolState};
+use ev_core::qemu_versions::one_way_note;
 use ev_core::vm::{Level, Vm};
 
+use super::moves;
 use crate::errors::refuse;
 use crate::ops::{Call, jobs, resolve};
 
@@ -17,6 +18,7 @@ use crate::ops::{Call, jobs, resolve};
 const TRIES: u32 = 3;
 
 pub async fn switch(call: &Call, text: &str, to: SwitchTo) -> Result<Done, ApiError> {
+    moves::wait_while(call, text, moves::has_arrived).await;
     let mut tried = 0;
     loop {
         tried += 1;
@@ -31,15 +33,30 @@ pub async fn switch(call: &Call, text: &str, to: SwitchTo) -> Result<Done, ApiEr
             let message = format!("{} does not hold the memory of {}", other.name, vm.name);
             return refuse(ErrorCode::Refused, message, format!("{} holds it", state.member_name(host)));
         }
-        let change = AuthorityChange::Continue { host };
-        let command = Command::VmAuthority { id: vm.id, if_generation: vm.authority.generation, change };
+        let command = ev_core::moves::switch(&state, vm, host);
         match jobs::begin(call, vm.id, JobKind::Switch { host }, Some(command)).await {
             Ok(job) => {
-                return Ok(Done { notes: vec![format!("{} continues on {}", vm.name, state.member_name(host))], job });
+                // Scripts rely on a switch that is complete when the answer comes.
+                moves::wait_while(call, text, |vm| vm.moving.is_some()).await;
+                check_arrived(&call.state(), vm, host, job)?;
+                let done = format!("{} continues on {}", vm.name, state.member_name(host));
+                return Ok(Done { notes: std::iter::once(done).chain(one_way_note(&state, vm, host)).collect(), job });
             }
             Err(error) if error.error == ErrorCode::Conflict && tried < TRIES => {}
             Err(error) => return Err(error),
         }
+    }
+}
+
+fn check_arrived(state: &PoolState, vm: &Vm, host: HostId, job: Option<u64>) -> Result<(), ApiError> {
+    if resolve::vm_by_id(state, vm.id)?.authority.active == Some(host) {
+        return Ok(());
+    }
+    match job.and_then(|number| state.jobs.get(&number)?.end.as_ref()) {
+        Some(end) => {
+            refuse(ErrorCode::Refused, format!("{} was not switched: {}", vm.name, end.text), "see ev vm-show")
+        }
+        None => refuse(ErrorCode::TimedOut, format!("{} is not switched yet", vm.name), "see ev job-list"),
     }
 }
 

@@ -62,6 +62,8 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
         }
         .to_owned(),
         machine: vm.config.machine.clone(),
+        next_machine: vm.next_machine.clone(),
+        qemu_version: active_report.and_then(|report| report.qemu.clone()),
         cpu_model: vm.config.cpu_model.clone(),
         next_cpu_model: vm.next_cpu_model.clone(),
         better_cpu_model: processor::better(state, vm),

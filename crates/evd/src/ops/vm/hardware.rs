@@ -241,6 +241,7 @@ pub async fn change(call: &Call, vm: &str, change: VmChange) -> Result<Done, Api
         check_room(member, &state, vm, size, before)?;
     }
     let cpu_model = change.cpu_model.map(|asked| cpu_model(member, &state, vm, &asked)).transpose()?;
+    let machine = change.machine.map(|asked| machine(&state, vm, &asked)).transpose()?;
     let hardware = |change| Command::VmHardware { id: vm.id, change };
     let label = change.labels.map(|labels| labels::replace(call, vm.id, labels)).transpose()?;
     let name = change.name.filter(|name| *name != vm.name);
@@ -263,12 +264,26 @@ pub async fn change(call: &Call, vm: &str, change: VmChange) -> Result<Done, Api
         steps.propose(hardware(HardwareChange::CpuModel { model })).await?;
         notes = cd::at_next_start(vm);
     }
+    if let Some(machine) = machine {
+        if machine != *vm.next_machine.as_ref().unwrap_or(&vm.config.machine) {
+            steps.propose(hardware(HardwareChange::Machine { machine: machine.clone() })).await?;
+            notes = cd::at_next_start(vm);
+        }
+        notes.insert(0, format!("{} starts with the machine type {machine}", vm.name));
+    }
     // The name changes last. If an earlier change fails, the client can send the same request again, and the VM still
     // has the name in that request.
     if let Some(name) = name {
         call.propose(Command::VmRename { id: vm.id, name }).await?;
     }
     Ok(Done::noting(notes))
+}
+
+fn machine(state: &PoolState, vm: &Vm, asked: &str) -> Result<String, ApiError> {
+    state
+        .check_features(FeatureLevel::MACHINE_TYPES, crate::host::clock::unix_ms_now())
+        .map_err(|refusal| of_state(&refusal))?;
+    ev_core::qemu_versions::chosen_machine(state, vm, asked).map_err(|error| placement::no_machine(&error))
 }
 
 /// An older Availability Manager could not start the guest with the new model.

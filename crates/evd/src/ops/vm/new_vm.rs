@@ -78,7 +78,7 @@ pub async fn config(
         memory_mib: request.memory_mib,
         firmware: if request.uefi { Firmware::Uefi } else { Firmware::Bios },
         firmware_disk: firmware_disk.map(|disk| DiskConfig { begins_with_data: has_variables, ..disk }),
-        machine: placement::machine(state, home)?,
+        machine: ev_core::qemu_versions::newest_machine(state).map_err(|error| placement::no_machine(&error))?,
         cpu_model,
         boot: boot(member, &request.boot)?,
         disks,
