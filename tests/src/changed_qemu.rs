@@ -38,6 +38,20 @@ impl ChangedQemu {
         self.put(host, shell.as_bytes());
     }
 
+    /// Installs QEMU 10.0 on the host, as a package would: running guests keep their QEMU.
+    ///
+    /// # Panics
+    /// If the folder can't be written.
+    pub fn upgrade(&self, host: &str) {
+        let usr = ev_testkit::qemu_10().join("usr");
+        let shell = r#"QEMU_MODULE_DIR=$usr/lib/x86_64-linux-gnu/qemu exec "$usr/bin/qemu-system-x86_64" "$@" \
+            -L "$usr/share/qemu" -L "$usr/share/seabios" -L /usr/share/seabios"#;
+        self.change(host, &format!("usr='{}'\n{shell}", usr.display()));
+        // Hosts ask QEMU again only when its file is another one.
+        self.put("next", SCRIPT.as_bytes());
+        fs::rename(self.folder.path().join("next"), self.program()).expect("the folder is ours");
+    }
+
     /// Puts a file into `$folder`, where QEMU's user can read it.
     ///
     /// # Panics

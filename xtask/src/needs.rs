@@ -37,7 +37,7 @@ const WITH_VLANS: [&str; 4] = [
 
 /// How the names of the tests begin that track a guest's memory. Of the scenarios, it has only those that each change must pass:
 /// `--all` refuses an older Linux.
-const WITH_TRACKING: [&str; 21] = [
+const WITH_TRACKING: [&str; 22] = [
     "candidacy::a_host_without_the_tracking_library",
     "candidacy::another_qemu",
     "candidacy::level_3_is_offered",
@@ -50,6 +50,7 @@ const WITH_TRACKING: [&str; 21] = [
     "clock::an_emulated_guests_clock",
     "ends::a_guest_that_was_continued",
     "frames::no_datagram",
+    "hand_over::a_guest_that_its_new_host",
     "hardware::a_guest_moves",
     "ide::no_checkpoint",
     "level3::a_",

@@ -21,7 +21,7 @@ fn running_at_level_2(lab: &TestLab) -> (System<'_>, Stream) {
 }
 
 /// Begins a move from `h1` to `h2`, and returns when the guest's memory is on its way.
-fn begin_slowly(system: &System<'_>) {
+pub fn begin_slowly(system: &System<'_>) {
     system.pool.ok("h1", &["pool-set", "--copy-rate", SLOW]);
     system.pool.ok("h1", &["vm-move", system.vm, "--no-wait"]);
     system.wait("h1", "the memory to be on its way", |view| view.is_on_its_way());

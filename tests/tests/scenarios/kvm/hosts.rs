@@ -84,3 +84,9 @@ fn a_trial_of_kvm_that_has_failed_is_repeated_and_its_alert_ends() {
         alerts.iter().find(|alert| alert["kind"] == TRIAL_FAILS).map_or(Ok(()), |alert| Err(alert.to_string()))
     });
 }
+
+#[test]
+fn a_guest_moves_from_qemu_7_2_to_10() {
+    let qemu = ChangedQemu::default();
+    crate::qemu_upgrade::moves_to_qemu_10(&qemu, &TestLab::up_with(&qemu)).assert_runs_with("h1", KVM);
+}
