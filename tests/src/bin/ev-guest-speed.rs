@@ -5,14 +5,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use ev_api::vm::VmView;
-use ev_tests::{Pool, System, TestLab, TinyGuest, TinyImage, eventually, in_client};
+use ev_tests::{PlainQemu, Pool, System, TestLab, TinyGuest, TinyImage, eventually, in_client};
 use serde_json::{Map, Value, json};
 
-const PLAIN_ADDRESS: &str = "10.10.3.31";
 const STREAM_PORT: u16 = 7001;
 const MEMORY_MIB: u32 = 1024;
 /// As [`TinyImage::create_measured_arguments`] makes it.
@@ -49,9 +46,8 @@ fn main() {
     let arguments = TinyImage::find().create_measured_arguments("tiny", MEMORY_MIB, "");
     let system = System::unprotected(&lab, Pool::create(&lab), "tiny", &arguments);
     system.pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    start_plain(&lab, &system.pool.json("h1", &["vm-show", system.vm]), &arguments, folder.path());
-    let addresses = [TinyImage::ADDRESS, PLAIN_ADDRESS];
+    let _plain = PlainQemu::start(&lab, system.pool.vm("h1", system.vm), &arguments);
+    let addresses = [TinyImage::ADDRESS, PlainQemu::ADDRESS];
     let mut figures = Map::new();
     in_client(&lab, || {
         for address in addresses {
@@ -76,38 +72,6 @@ fn main() {
         }
     });
     println!("{}", Value::Object(figures));
-}
-
-/// It ends with the lab.
-#[allow(clippy::zombie_processes, reason = "this program ends right after the lab")]
-fn start_plain(lab: &TestLab, ours: &VmView, arguments: &[String], folder: &std::path::Path) {
-    let on_host = |program: &str| lab.command("h1", program).expect("the host runs");
-    for words in ["tuntap add plain0 mode tap".to_owned(), format!("link set plain0 master {} up", ours.nics[0].bridge)]
-    {
-        assert!(on_host("ip").args(words.split(' ')).status().expect("ip starts").success());
-    }
-    let disk = folder.join("disk.raw");
-    std::fs::File::create(&disk).and_then(|file| file.set_len(DISK_MIB << 20)).expect("an empty disk");
-    let value = |option: &str| &arguments[arguments.iter().position(|word| word == option).expect("an option") + 1];
-    let mut qemu = on_host("qemu-system-x86_64");
-    let is_kvm = ours.accelerator.as_deref() == Some("kvm");
-    qemu.args([
-        "-nodefaults",
-        "-display",
-        "none",
-        "-machine",
-        "q35",
-        "-accel",
-        if is_kvm { "kvm" } else { "tcg,thread=single" },
-    ]);
-    // The guest's first process needs a console.
-    qemu.args(["-serial", "null"]);
-    qemu.args(["-cpu", &ours.cpu_model, "-smp", value("--vcpus"), "-m", value("--memory")]);
-    qemu.args(["-kernel", value("--kernel"), "-initrd", value("--initrd")]);
-    qemu.args(["-append", &value("--append").replace(TinyImage::ADDRESS, PLAIN_ADDRESS)]);
-    qemu.args(["-drive", &format!("file={},format=raw,if=virtio", disk.display())]);
-    qemu.args(["-netdev", "tap,id=nic,ifname=plain0,script=no,downscript=no", "-device", "virtio-net-pci,netdev=nic"]);
-    qemu.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("QEMU starts");
 }
 
 /// Blocks, thousands of words, or KiB.

@@ -1,9 +1,9 @@
-//! `cargo xtask bench move`: for how long a client has no answer when its VM moves. The measuring is `tests/src/bin/ev-moves.rs`.
+//! `cargo xtask bench move`: a move beside QEMU's own migration. The measuring is `tests/src/bin/ev-moves.rs`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde::Deserialize;
 
 use super::limit::Limit;
 use super::{Output, lab};
@@ -11,28 +11,27 @@ use crate::steps::heading;
 
 const BLACKOUT: Limit =
     Limit { what: "the longest time without an answer during a move", most: Duration::from_secs(1) };
-
-/// What the measuring program prints.
-#[derive(Debug, Deserialize)]
-struct Measured {
-    runs: u32,
-    blackout_median_ms: u64,
-    blackout_worst_ms: u64,
-}
+const USUAL_BLACKOUT: Limit = Limit { what: "the median of these times", most: Duration::from_millis(200) };
 
 pub fn run(runs: u32, output: Output) -> Result<()> {
     lab::build()?;
-    heading(&format!("moving a VM {runs} times"));
+    heading(&format!("moving two VMs {runs} times each"));
     let text = lab::printed(lab::program("ev-moves")?.arg(runs.to_string()))?;
-    let measured: Measured = serde_json::from_str(text.trim()).context("reading what was measured")?;
+    let measured: BTreeMap<String, f64> = serde_json::from_str(text.trim()).context("reading what was measured")?;
     match output {
         Output::Json => println!("{}", text.trim()),
         Output::Table => {
-            println!("no answer for a client while its VM moves");
-            println!("{:>8} {:>12} {:>12}", "runs", "median", "worst");
-            println!("{:>8} {:>9} ms {:>9} ms", measured.runs, measured.blackout_median_ms, measured.blackout_worst_ms);
+            println!("{:<26} {:>20} {:>20}", "", "1 GiB at 1 Gbit/s", "small, free link");
+            for (name, large) in &measured {
+                if let Some(small) = measured.get(&format!("small_{name}")) {
+                    println!("{name:<26} {large:>20.2} {small:>20.2}");
+                }
+            }
         }
     }
-    BLACKOUT.judge(Duration::from_millis(measured.blackout_worst_ms));
+    for (limit, name) in [(BLACKOUT, "blackout_worst_ms"), (USUAL_BLACKOUT, "blackout_median_ms")] {
+        let of_cases = measured.iter().filter(|(key, _)| key.trim_start_matches("small_") == name);
+        limit.judge(Duration::from_secs_f64(of_cases.map(|(_, ms)| *ms).fold(0.0, f64::max) / 1_000.0));
+    }
     Ok(())
 }

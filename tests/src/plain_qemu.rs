@@ -1,0 +1,116 @@
+//! The tiny guest on plain QEMU, with a raw file and a TAP device. Benchmarks compare Evenkeel with it.
+
+use std::io::{BufRead, BufReader, Write};
+use std::process::{Child, ChildStdout, Stdio};
+use std::time::{Duration, Instant};
+
+use ev_api::vm::VmView;
+use ev_lab::Network;
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
+
+use crate::{TestLab, TinyImage};
+
+const MIGRATION_PORT: u16 = 4444;
+const MIGRATION_TIME_MAX: Duration = Duration::from_secs(300);
+const LOOK: Duration = Duration::from_millis(5);
+
+/// One QEMU, with its monitor on standard input and output. It ends when this is dropped.
+#[derive(Debug)]
+struct Process {
+    child: Child,
+    answers: BufReader<ChildStdout>,
+}
+
+impl Process {
+    fn ask(&mut self, command: &str, arguments: &Value) -> Value {
+        let monitor = self.child.stdin.as_mut().expect("it is piped");
+        writeln!(monitor, "{}", json!({ "execute": command, "arguments": arguments })).expect("QEMU runs");
+        let answer = (&mut self.answers).lines().find_map(|line| {
+            let message: Value = serde_json::from_str(&line.expect("QEMU runs")).expect("QEMU speaks JSON");
+            assert!(message.get("error").is_none(), "{command}: {message}");
+            message.get("return").cloned()
+        });
+        answer.expect("QEMU runs")
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// Both hosts of the lab share its disk.
+#[derive(Debug)]
+pub struct PlainQemu<'a> {
+    lab: &'a TestLab,
+    like: VmView,
+    arguments: &'a [String],
+    disk: NamedTempFile,
+    running: Option<Process>,
+}
+
+impl<'a> PlainQemu<'a> {
+    pub const ADDRESS: &'static str = "10.10.3.31";
+
+    /// Starts it on `h1`, like the VM that `ev` has made from these arguments.
+    ///
+    /// # Panics
+    /// If it does not start.
+    pub fn start(lab: &'a TestLab, like: VmView, arguments: &'a [String]) -> Self {
+        for host in ["h1", "h2"] {
+            lab.shell(
+                host,
+                &format!("ip tuntap add plain0 mode tap && ip link set plain0 master {} up", like.nics[0].bridge),
+            );
+        }
+        let disk = NamedTempFile::new().expect("a temporary file");
+        disk.as_file().set_len(like.disks[0].size_bytes).expect("an empty disk");
+        let mut plain = Self { lab, like, arguments, disk, running: None };
+        plain.running = Some(plain.launch("h1", &[]));
+        plain
+    }
+
+    fn launch(&self, host: &str, more: &[&str]) -> Process {
+        let value = |option: &str| self.arguments.iter().skip_while(|word| *word != option).nth(1).expect("an option");
+        let accelerator = if self.like.accelerator.as_deref() == Some("kvm") { "kvm" } else { "tcg,thread=single" };
+        let mut qemu = self.lab.command(host, "qemu-system-x86_64").expect("the host runs");
+        qemu.args(["-nodefaults", "-display", "none", "-machine", "q35", "-accel", accelerator, "-qmp", "stdio"]);
+        // The guest's first process needs a console.
+        qemu.args(["-serial", "null"]);
+        qemu.args(["-cpu", &self.like.cpu_model, "-smp", value("--vcpus"), "-m", value("--memory")]);
+        qemu.args(["-kernel", value("--kernel"), "-initrd", value("--initrd")]);
+        qemu.args(["-append", &value("--append").replace(TinyImage::ADDRESS, Self::ADDRESS)]);
+        qemu.args(["-drive", &format!("file={},format=raw,if=virtio", self.disk.path().display())]);
+        qemu.args([
+            "-netdev",
+            "tap,id=nic,ifname=plain0,script=no,downscript=no",
+            "-device",
+            "virtio-net-pci,netdev=nic",
+        ]);
+        let mut child = qemu.args(more).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("QEMU starts");
+        let mut process = Process { answers: BufReader::new(child.stdout.take().expect("it is piped")), child };
+        process.ask("qmp_capabilities", &json!({}));
+        process
+    }
+
+    /// Starts QEMU on the other host, and migrates the guest there over the first private link. QEMU's own limit of the rate is lifted.
+    ///
+    /// # Panics
+    /// If that fails.
+    pub fn migrate(&mut self, to: &str) {
+        let node = self.lab.plan().node(to).expect("a host");
+        let uri = format!("tcp:{}:{MIGRATION_PORT}", node.address(Network::Private1).expect("it has the link"));
+        let (mut old, mut new) = (self.running.take().expect("it runs"), self.launch(to, &["-incoming", &uri]));
+        old.ask("migrate-set-parameters", &json!({ "max-bandwidth": 1_u64 << 40 }));
+        old.ask("migrate", &json!({ "uri": uri }));
+        let start = Instant::now();
+        while new.ask("query-status", &json!({}))["running"] != true {
+            assert!(start.elapsed() < MIGRATION_TIME_MAX, "{}", old.ask("query-migrate", &json!({})));
+            std::thread::sleep(LOOK);
+        }
+        self.running = Some(new);
+    }
+}
