@@ -44,6 +44,7 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
         "replicas-differ" => json!({"hosts": ["alpha", "beta"]}),
         "disks-put-aside" => json!({"vm": "db01"}),
         "uplink-down" => json!({"network": uuid::Uuid::nil(), "name": "vm", "through": "beta"}),
+        "machine-type-old" => json!({"machine": "pc-q35-7.2", "ends_with": "13.2"}),
         "vm-trouble" => json!({"host": "alpha"}),
         _ => json!({}),
     };
