@@ -15,7 +15,7 @@ use crate::output::{self, or_dash, table, word};
 use crate::progress;
 
 /// Between two looks.
-const INTERVAL: Duration = Duration::from_millis(100);
+const INTERVAL: Duration = Duration::from_millis(200);
 
 pub async fn list(client: &Client, format: Format) -> Result<(), Failure> {
     let jobs = client.ask(ListJobs {}).await?;
