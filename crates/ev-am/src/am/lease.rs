@@ -44,7 +44,10 @@ impl Am {
         let (now, report) = (boot_time(), self.report());
         let interval = Duration::from_millis(self.config.times.report_interval_ms);
         let due = self.reporting.is_due(now, interval, self.keeper.vm(), host_lease.as_ref(), &report);
-        if at_once || due {
+        // The pool refuses requests for as long as it believes that a disk has failed.
+        let has_recovered = self.reported_failure && !report.has_failed_disk();
+        if at_once || due || has_recovered {
+            self.reported_failure = report.has_failed_disk();
             self.reporting.asked(now);
             self.master.report(report);
         }

@@ -151,6 +151,8 @@ struct Am {
     disk_failure: level3::DiskFailure,
     master: MasterLink,
     reporting: Reporting,
+    /// The last report had a failed disk. So has the first one, if it comes before the replicas are created.
+    reported_failure: bool,
     links: Option<Links>,
     qemu: Qemu,
     part: Part,

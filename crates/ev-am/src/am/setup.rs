@@ -158,6 +158,7 @@ impl Am {
             snapshots,
             changing: None,
             changes: 0,
+            reported_failure: false,
             device_list: DeviceList::default(),
         })
     }
@@ -171,6 +172,7 @@ impl Am {
             report.guest = GuestState::Running { since };
         }
         self.reporting.asked(boot_time());
+        self.reported_failure = report.has_failed_disk();
         self.master.report(report);
         let known = left.marker.as_ref().and_then(|marker| marker.end.clone());
         if let Some(guest) = left.guest {
