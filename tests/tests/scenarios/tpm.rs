@@ -133,8 +133,8 @@ fn secrets_outlast_a_restart_at_level_2_a_move_a_power_cut_a_snapshot_and_an_exp
 }
 
 /// A secret is sealed after the standby has begun to wait, and the host dies at once.
-pub fn secrets_outlast_a_takeover(lab: &TestLab, image: &TinyImage) -> String {
-    let system = System::start(lab, image, 2, &["--tpm"]);
+pub fn secrets_outlast_a_takeover(system: System<'_>) {
+    let lab = system.lab;
     let before = boot_id(lab);
     let (system, stream) = system.with_client();
     system.goes_on_elsewhere_after(&stream, "h1", |active| {
@@ -145,19 +145,23 @@ pub fn secrets_outlast_a_takeover(lab: &TestLab, image: &TinyImage) -> String {
     seal(lab, 2);
     assert_eq!(boot_id(lab), before);
     system.unnoticed(stream, &["h1", "h2"]);
-    let accelerator = system.pool.vm("h2", "tiny").accelerator;
+}
+
+fn secrets_outlast_a_takeover_and_a_restart(lab: &TestLab) {
+    let system = System::start(lab, &TinyImage::find(), 2, &["--tpm"]);
+    secrets_outlast_a_takeover(system);
+    let before = boot_id(lab);
     system.pool.ok("h2", &["vm-reboot", "tiny", "--force"]);
     another_boot(lab, &before);
     has_secrets(lab, &[1, 2]);
-    accelerator.expect("it runs")
 }
 
 #[test]
 fn secrets_outlast_a_takeover_at_level_3() {
-    secrets_outlast_a_takeover(&TestLab::up(2, 1), &TinyImage::find());
+    secrets_outlast_a_takeover_and_a_restart(&TestLab::up(2, 1));
 }
 
 #[test]
 fn secrets_of_a_guest_of_qemu_10_outlast_a_takeover_at_level_3() {
-    secrets_outlast_a_takeover(&TestLab::up_with_qemu_10(2, 1), &TinyImage::find());
+    secrets_outlast_a_takeover_and_a_restart(&TestLab::up_with_qemu_10(2, 1));
 }

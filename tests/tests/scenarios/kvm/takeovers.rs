@@ -83,14 +83,20 @@ fn a_guest_of_qemu_10_with_uefi_and_the_devices_of_windows_survives_a_takeover()
     windows_survives(&TestLab::up_with_qemu_10(2, 1));
 }
 
-fn windows_survives(lab: &TestLab) {
-    let image = TinyImage::find_for_pc().checking_little();
+/// Also returns the guest's boot id.
+fn protected_after_uefi<'a>(lab: &'a TestLab, image: TinyImage, option: &str) -> (System<'a>, String) {
+    let image = image.checking_little();
     let mut arguments = image.create_verifying_arguments("tiny", "256M", TinyImage::ADDRESS);
-    arguments.push("--windows".to_owned());
+    arguments.push(option.to_owned());
     // Nothing else may run while UEFI does: a late interrupt in it can end the emulated machine (ADR 57).
     let system = System::unprotected(lab, Pool::create(lab), "tiny", &arguments);
     let boot_id = system.boot_id();
     system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
+    (system, boot_id)
+}
+
+fn windows_survives(lab: &TestLab) {
+    let (system, boot_id) = protected_after_uefi(lab, TinyImage::find_for_pc(), "--windows");
     let (system, stream) = system.with_client();
     ask(lab, "bytes on its SATA disk", |guest| guest.fill(BESIDE_LOAD.0, 4, 7));
     system.kill_active(&stream, "h1");
@@ -104,8 +110,8 @@ fn windows_survives(lab: &TestLab) {
 
 #[test]
 fn the_secrets_of_a_tpm_outlast_a_takeover() {
-    assert_eq!(
-        crate::tpm::secrets_outlast_a_takeover(&TestLab::up(2, 1), &ev_tests::TinyImage::find().light()),
-        super::KVM
-    );
+    let lab = TestLab::up(2, 1);
+    let (system, _) = protected_after_uefi(&lab, TinyImage::find(), "--tpm");
+    crate::tpm::secrets_outlast_a_takeover(system);
+    system.assert_runs_with("h2", KVM);
 }
