@@ -119,6 +119,10 @@ impl Files {
 
     /// Refuses a disk that lacks the header of the format in its name. Otherwise it would be copied as a raw disk.
     pub(crate) fn check_disk_name(&self, name: &str) -> Result<(), ImageError> {
+        // Released versions import raw disks with this ending. A real qcow2 file seldom has a whole number of MiB.
+        if has_ending(name, ".qcow2") && self.source(name)?.open()?.part.length.is_multiple_of(1 << 20) {
+            return Ok(());
+        }
         let head = self.source(name)?.head(HEAD_BYTES)?;
         kind::looks_with_name(&head, name).map(drop).map_err(|reason| self.refuse(reason))
     }
