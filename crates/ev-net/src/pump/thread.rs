@@ -142,11 +142,11 @@ impl Pump {
             let last = continued.last_frames.iter().map(|packed| Frame::unpack(packed));
             let own = last.filter(|frame| frame.bytes.get(6..12) == Some(&self.mac.0));
             own.for_each(|frame| self.outbound.repeat(frame));
+            // Without QEMU, they would be stale by the time that it is there.
+            self.kept.forget_before(if self.qemu.is_some() { continued.since } else { Instant::now() });
             let arrived =
                 continued.arrived.iter().filter(|packed| Frame::unpack(packed).bytes.starts_with(&self.mac.0));
             arrived.rev().for_each(|packed| self.kept.prepend(continued.since, packed));
-            // Without QEMU, they would be stale by the time that it is there.
-            self.kept.forget_before(if self.qemu.is_some() { continued.since } else { Instant::now() });
             self.stage = Stage::Running;
         }
         while self.is_running()
