@@ -317,7 +317,7 @@ fn an_older_version_is_refused_with_both_versions_named() {
     assert_eq!(error, FrameError::Version { oldest: LinkVersion(0), newest: LinkVersion(0) });
     assert_eq!(
         error.to_string(),
-        "the partner speaks link protocol versions 0 to 0, this host 1 to 3; upgrade the host with the older programs"
+        "the partner speaks link protocol versions 0 to 0, this host 1 to 4; upgrade the host with the older programs"
     );
     // A later version's hello may be longer and may speak ours too.
     let later = LinkHello { newest: LinkVersion(7), ..hello() };
