@@ -64,7 +64,9 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 const LONG: &str = "binary(scenarios) & test(/^(busy|packages|setup|upgrades)::|each_of_twenty_snapshots|^backups::(series|database)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 16] = [
+const SLOW_TESTS: [&str; 18] = [
+    "the_last_whole_backup_is_not_deleted_although_all_newer_ones_look_good",
+    "the_backup_after_a_failed_restore_is_whole_without_a_check_by_hand",
     "each_of_100_backups_restores_although_the_program_is_killed",
     "damage_stops_retention_and_the_backup_after_a_check_is_whole",
     "a_full_or_frozen_target_an_unreadable_disk_and_a_wrong_key_list_no_backup",

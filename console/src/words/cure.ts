@@ -36,6 +36,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
       return look("hosts", object);
     case "backup-key-not-stored":
     case "backups-damaged":
+    case "backups-not-deleted":
     case "backups-unchecked":
       return { name: "Look at the backups", address: pageOf("backups") };
     case "storage-low": {

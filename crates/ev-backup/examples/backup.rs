@@ -65,6 +65,7 @@ fn store(name: &str, base: Option<String>) -> Work {
         description,
         files: files(name),
         base: base.map(|id| Base { id, files: files("old") }),
+        has_damage: false,
     }
 }
 

@@ -51,7 +51,7 @@ fn work(order: Order) -> Result<Answer> {
     let restic = Restic::new(&order.target, &order.cache)?;
     match order.work {
         Work::Open { create } => open(&restic, create),
-        Work::Store { vm, unix_ms, summary, description, files, base } => {
+        Work::Store { vm, unix_ms, summary, description, files, base, .. } => {
             store::run(&restic, &store::Request { vm, unix_ms, summary, description, files }, base.as_ref())
         }
         Work::List => Ok(Answer::Listed(Catalog::read(&restic)?.backups())),

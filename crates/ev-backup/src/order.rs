@@ -51,6 +51,9 @@ pub enum Work {
         files: BTreeMap<String, PathBuf>,
         /// An earlier backup of this VM. If it or its files are gone, everything is read.
         base: Option<Base>,
+        /// The pool knows of damage in the target, so the new backup is read back before it is listed.
+        #[serde(default)]
+        has_damage: bool,
     },
     /// Answer: `Listed`.
     List,

@@ -161,6 +161,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     163 BackupKeyNotStored "Nobody has confirmed that a recovery key is stored outside of the pool."
     164 BackupsDamaged "A backup target has lost or changed data."
     165 BackupsUnchecked "A backup target could not be checked."
+    166 BackupsNotDeleted "Expired backups could not be deleted."
     167 ScheduleFailed "A run of a schedule has failed."
     168 ScheduleLate "A run of a schedule is late."
     170 DrillFailed "A drill has found a broken promise."

@@ -9,7 +9,7 @@ use crate::objects::{
 use crate::send::TEXT_MAX;
 
 /// When the MIB was changed last. Change it with the MIB.
-const UPDATED: &str = "202612260000Z";
+const UPDATED: &str = "202612290000Z";
 
 /// The whole text. `EVENKEEL-MIB.txt` of this crate is made of it.
 #[must_use]

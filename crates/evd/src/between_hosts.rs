@@ -300,6 +300,8 @@ pub enum BackupTask {
         snapshot: SnapshotId,
         unix_ms: u64,
         base: Option<(BackupId, SnapshotId)>,
+        #[serde(default)]
+        has_damage: bool,
     },
     /// Restores the disks into the folder.
     Fetch {

@@ -1,6 +1,7 @@
 //! Schedules make snapshots and backups, delete the older ones, and raise an alert while they fail.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 use std::time::Duration;
 
 use ev_api::schedule::ScheduleView;
@@ -66,6 +67,30 @@ fn a_schedule_keeps_its_newest_copies_and_raises_an_alert_while_it_fails() {
     assert_eq!(backups.iter().filter(|backup| backup["schedule"].is_null()).count(), 1, "{backups:?}");
     let kept = snapshots(pool, "till");
     assert!(kept.len() >= 3 && kept[0].name == OF_A_PERSON, "{kept:?}");
+}
+
+#[test]
+fn a_target_that_refuses_deletions_raises_an_alert_until_the_schedule_keeps_more() {
+    let lab = TestLab::up(1, 0);
+    let (pool, nas) = (Pool::create(&lab), lab.outside("nas"));
+    ev(pool, "vm-create till --disk 16M");
+    pool.ok("h1", &["backup-target-add", "nas", nas.to_str().expect("a plain path")]);
+    ev(pool, "schedule-add often backup --vm till --to nas --every 10s --keep-last 50");
+    let count = || pool.json::<Vec<serde_json::Value>>("h1", &["backup-list"]).len();
+    eventually("a backup", LIMIT, || if count() > 0 { Ok(()) } else { Err("none yet") });
+    let chattr = |flag| {
+        Command::new("find")
+            .arg(nas.join("snapshots"))
+            .args(["-type", "f", "-exec", "chattr", flag, "{}", "+"])
+            .status()
+    };
+    let _unlock = scopeguard::guard((), |()| drop(chattr("-i")));
+    assert!(chattr("+i").expect("find runs").success());
+    ev(pool, "schedule-set often --keep-last 1");
+    wait_for_alerts(pool, "the deletion to fail", |alerts| alerts.contains("backups-not-deleted"));
+    println!("{}", ev(pool, "alert-list"));
+    ev(pool, "schedule-set often --keep-last 50");
+    wait_for_alerts(pool, "the alert to end", |alerts| !alerts.contains("backups-not-deleted"));
 }
 
 #[test]

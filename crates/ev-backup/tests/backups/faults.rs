@@ -10,7 +10,11 @@ use crate::place::{MIB, path, shell, wait_until, with_place};
 const LARGEST_PACK: &str = "$(ls -S repository/data/*/* | head -1)";
 
 pub fn change_a_pack() {
-    shell(&format!("printf rotten | dd of={LARGEST_PACK} bs=1 seek=1000000 conv=notrunc"));
+    change(LARGEST_PACK);
+}
+
+fn change(pack: &str) {
+    shell(&format!("printf rotten | dd of={pack} bs=1 seek=1000000 conv=notrunc"));
 }
 
 #[test]
@@ -69,6 +73,41 @@ fn damage_stops_retention_and_the_backup_after_a_check_is_whole() {
         assert_eq!(place.restore(0).unwrap_err().cause, Cause::Damaged);
         assert_eq!(place.forget(3, 0).unwrap_err().cause, Cause::Damaged);
         place.restore(3).unwrap();
+    });
+}
+
+#[test]
+fn the_last_whole_backup_is_not_deleted_although_all_newer_ones_look_good() {
+    with_place(|mut place| {
+        place.begin();
+        let shared = shell(&format!("echo {LARGEST_PACK}"));
+        place.write(20 * MIB, 4 * MIB);
+        place.store().unwrap();
+        place.store().unwrap();
+        let newer = shell(&format!("ls -S repository/data/*/* | grep -vF {shared} | head -1"));
+        shell(&format!("cp {newer} sound"));
+        change(&newer);
+        assert_eq!(place.forget(0, 2).unwrap_err().cause, Cause::Damaged);
+        place.restore(0).unwrap();
+
+        // Parts that both backups have are not read, because their damage spoils the deleted backup, too.
+        shell(&format!("cp sound {newer}"));
+        change(&shared);
+        place.forget(0, 2).unwrap();
+        assert_eq!(place.list().len(), 2);
+    });
+}
+
+#[test]
+fn the_backup_after_a_failed_restore_is_whole_without_a_check_by_hand() {
+    with_place(|mut place| {
+        place.begin();
+        change_a_pack();
+        assert_eq!(place.restore(0).unwrap_err().cause, Cause::Damaged);
+        place.has_damage = true;
+        place.store().unwrap();
+        place.restore(1).unwrap();
+        assert_eq!(place.list().len(), 2);
     });
 }
 

@@ -18,6 +18,8 @@ const KEY: &str = "a key with spaces";
 pub struct Place {
     pub target: Target,
     pub stall_s: u64,
+    /// What the pool knows of the target.
+    pub has_damage: bool,
     random: blake3::OutputReader,
     /// The backups so far. The file `copy-<place>` has the content of each.
     pub ids: Vec<String>,
@@ -36,7 +38,8 @@ pub fn with_place(test: impl FnOnce(Place)) {
     let location = path("repository").display().to_string();
     let target = Target { location, key: KEY.to_owned(), user: None, secret: None, trust: None };
     let random = blake3::Hasher::new().update(seed.as_bytes()).finalize_xof();
-    test(Place { target, stall_s: ev_pace::deadline(Duration::from_secs(60)).as_secs(), random, ids: Vec::new() });
+    let stall_s = ev_pace::deadline(Duration::from_secs(60)).as_secs();
+    test(Place { target, stall_s, has_damage: false, random, ids: Vec::new() });
 }
 
 pub fn path(name: &str) -> PathBuf {
@@ -131,6 +134,7 @@ impl Place {
             description: format!("backup {next}"),
             files: disk(&format!("copy-{next}")),
             base: self.ids.last().map(|id| Base { id: id.clone(), files: disk(&format!("copy-{}", next - 1)) }),
+            has_damage: self.has_damage,
         }
     }
 

@@ -71,8 +71,18 @@ pub struct BackupTarget {
     pub damage: Option<String>,
     /// Why the last check was not completed.
     pub trouble: Option<String>,
+    /// Why the last attempt to delete expired backups has failed.
+    #[serde(default)]
+    pub undeleted: Option<String>,
     /// The last backup of each VM, and the snapshot that it was made of. The snapshot may be gone.
     pub bases: BTreeMap<VmId, (BackupId, SnapshotId)>,
+}
+
+impl BackupTarget {
+    fn new(access: BackupAccess, repository: String, is_key_stored: bool, checked_unix_ms: u64) -> Self {
+        let (damage, trouble, undeleted, bases) = (None, None, None, BTreeMap::new());
+        Self { access, repository, is_key_stored, checked_unix_ms, damage, trouble, undeleted, bases }
+    }
 }
 
 /// All disks and the description of a VM at one instant.
@@ -138,6 +148,10 @@ pub enum BackupChange {
     },
     NotChecked {
         why: String,
+    },
+    /// `None`: no deletion of expired backups is failing.
+    NotDeleted {
+        why: Option<String>,
     },
     Begin {
         work: BackupWork,
@@ -205,6 +219,13 @@ impl PoolState {
         (last.unix_ms > unix_ms).then_some("has a time in the future, so another backup can be newer")
     }
 
+    /// Whether a new backup in this target could build on damaged data. It must then be read back before it is listed.
+    #[must_use]
+    pub fn has_known_damage(&self, target: &str) -> bool {
+        self.backup_targets.get(target).is_some_and(|known| known.damage.is_some())
+            || self.backups.values().any(|backup| backup.target == target && backup.damaged.is_some())
+    }
+
     /// # Errors
     /// There is no such target.
     pub fn backup_target(&self, name: &str) -> Result<&BackupTarget, Refusal> {
@@ -260,8 +281,7 @@ impl PoolState {
                 if let Some((other, _)) = self.backup_targets.iter().find(|(_, old)| old.repository == repository) {
                     return Err(Refusal::RepositoryKnown(other.clone()));
                 }
-                let (checked_unix_ms, damage, trouble, bases) = (unix_ms, None, None, BTreeMap::new());
-                let new = BackupTarget { access, repository, is_key_stored, checked_unix_ms, damage, trouble, bases };
+                let new = BackupTarget::new(access, repository, is_key_stored, unix_ms);
                 self.backup_targets.insert(name, new);
             }
             (_, None) => return Err(Refusal::NoSuchBackupTarget(name)),
@@ -277,6 +297,7 @@ impl PoolState {
             (BackupChange::NotChecked { why }, Some(target)) => {
                 (target.checked_unix_ms, target.trouble) = (unix_ms, Some(why))
             }
+            (BackupChange::NotDeleted { why }, Some(target)) => target.undeleted = why,
             (BackupChange::Begin { work }, _) => return self.begin_backup_work(unix_ms, by, name, work),
             (BackupChange::Made { id, backup, base }, Some(target)) => {
                 target.bases.retain(|vm, _| *vm != backup.vm && self.vms.contains_key(vm));
@@ -318,6 +339,9 @@ impl PoolState {
                 alerts.push(AlertKind::BackupKeyNotStored { name: name.clone() });
             }
             alerts.extend(target.trouble.clone().map(|why| AlertKind::BackupsUnchecked { name: name.clone(), why }));
+            // Damage has its own alert, and stops deletions on purpose.
+            let undeleted = target.undeleted.clone().filter(|_| target.damage.is_none());
+            alerts.extend(undeleted.map(|why| AlertKind::BackupsNotDeleted { name: name.clone(), why }));
             let its = || self.backups.iter().filter(|(_, backup)| backup.target == *name);
             let first = its().find_map(|(id, backup)| {
                 let why = backup.damaged.as_ref()?;

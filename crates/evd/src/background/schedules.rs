@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ev_api::ApiError;
 use ev_core::ids::VmId;
@@ -18,7 +18,7 @@ use crate::pool::member::Member;
 
 /// Time between two looks at the schedules.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a target has not deleted all expired backups.
+/// The pause after a target has not deleted all expired backups. A change of the schedule ends it.
 const FORGET_PAUSE: Duration = Duration::from_secs(600);
 
 /// Runs until the task is ended.
@@ -40,6 +40,12 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
             let backups = thin_out(&call, name).await;
             if !backups.is_empty() && !forgetting.contains_key(name) {
                 forgetting.insert(name.clone(), tasks.spawn(forget(call.clone(), backups)));
+            }
+        }
+        if forgetting.is_empty() {
+            for target in state.backup_targets.keys() {
+                // After a failure, the next look repeats it.
+                let _ = backups::note_deletion(&call, target, None).await;
             }
         }
         // The run that has waited longest gets the next turn.
@@ -111,7 +117,8 @@ async fn forget(call: Call, ids: Vec<BackupId>) {
     if let Err(error) = backups::forget(&call, &ids).await {
         tracing::warn!(%error, "could not delete expired backups; will retry in {} s", FORGET_PAUSE.as_secs());
     }
-    if ids.iter().any(|id| call.state().backups.contains_key(id)) {
-        tokio::time::sleep(FORGET_PAUSE).await;
+    let end = Instant::now() + FORGET_PAUSE;
+    while Instant::now() < end && ids.iter().any(|id| backups::is_expired(&call.state(), id)) {
+        tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -19,7 +19,7 @@ use futures::future::BoxFuture;
 
 pub use orders::scope_of;
 pub use restore::restore_into;
-pub use tidy::forget;
+pub use tidy::{forget, is_expired, note_deletion};
 
 use super::{Call, jobs, resolve};
 use crate::errors::refuse;

@@ -23,6 +23,7 @@ const FORK_ACTION: &str = "decide which host has the right data. On the other on
 const DRIVE_ACTION: &str = "if the drive is too hot, repair the cooling. Otherwise take the host out of service (ev \
                             host-maintenance), and replace the drive";
 const DAMAGE_ACTION: &str = "check the target's drives, make new backups (ev vm-backup), and delete the damaged ones";
+const DELETION_ACTION: &str = "let the hosts delete files in the target, or keep more backups (ev schedule-set)";
 const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
 const FETCH_ACTION: &str =
     "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)";
@@ -77,6 +78,7 @@ impl AlertKind {
             Self::BackupKeyNotStored { name } => format!("store it elsewhere. Then: ev backup-key-confirm {name}"),
             Self::BackupsDamaged { name, .. } => format!("{DAMAGE_ACTION}. Then: ev backup-verify {name}"),
             Self::BackupsUnchecked { name, .. } => format!("remove the cause. Then: ev backup-verify {name}"),
+            Self::BackupsNotDeleted { .. } => DELETION_ACTION.into(),
             Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
             Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
             Self::KvmTrialFails { .. } => KVM_ACTION.into(),

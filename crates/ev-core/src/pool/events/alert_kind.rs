@@ -65,6 +65,8 @@ pub enum AlertKind {
     BackupsDamaged { name: String, why: String, kept: String },
     #[display("the backup target {name} could not be checked: {why}")]
     BackupsUnchecked { name: String, why: String },
+    #[display("the backup target {name} will fill up, because its expired backups could not be deleted: {why}")]
+    BackupsNotDeleted { name: String, why: String },
     /// `path` is its number, as in heartbeats.
     #[display("no heartbeat has arrived from this host on {network} for {for_s} s")]
     NetworkSilent { host: HostId, path: u8, network: String, for_s: u64 },
@@ -319,6 +321,7 @@ impl AlertKind {
             Self::BackupKeyNotStored { name } => format!("backup-key/{name}"),
             Self::BackupsDamaged { name, .. } => format!("backups-damaged/{name}"),
             Self::BackupsUnchecked { name, .. } => format!("backups-unchecked/{name}"),
+            Self::BackupsNotDeleted { name, .. } => format!("backups-not-deleted/{name}"),
             Self::HostsSilent => "hosts-silent".to_owned(),
             Self::MemberStopped { .. } => "member-stopped".to_owned(),
             Self::NoQuorumServer => "quorum/none".to_owned(),

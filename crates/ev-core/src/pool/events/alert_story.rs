@@ -86,6 +86,7 @@ impl AlertKind {
             Self::BackupKeyNotStored { .. } => "has a recovery key that nobody has stored",
             Self::BackupsDamaged { .. } => "has damaged backups",
             Self::BackupsUnchecked { .. } => "can't check its backups",
+            Self::BackupsNotDeleted { .. } => "can't delete its expired backups",
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",
             Self::DisksOutOfReach { .. } => "can't run",

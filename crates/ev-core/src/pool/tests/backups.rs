@@ -108,6 +108,22 @@ fn a_damaged_newest_backup_is_named_and_is_good_again_after_a_whole_restore() {
     assert!(doubt(&state, 1).unwrap().contains("future"));
 }
 
+#[test]
+fn damage_is_known_while_a_check_or_a_listed_backup_has_it() {
+    let mut state = upgraded(protected());
+    let ids = vec![add_backup(&mut state, 1, "nas", 1, None)];
+    add_backup(&mut state, 1, "other", 1, None);
+    for (change, is_known) in [
+        (BackupChange::Damaged { ids: ids.clone(), why: "rot".to_owned() }, true),
+        (BackupChange::Whole { ids }, false),
+        (BackupChange::Checked { damage: Some("rot".to_owned()) }, true),
+        (BackupChange::Checked { damage: None }, false),
+    ] {
+        state.must(command(change));
+        assert_eq!([state.has_known_damage("nas"), state.has_known_damage("other")], [is_known, false]);
+    }
+}
+
 proptest! {
     #[test]
     fn no_order_of_deletions_takes_the_last_good_backup(

@@ -76,7 +76,9 @@ impl Worker {
         }
         match task {
             BackupTask::Plain(work) => self.run(work).await,
-            BackupTask::Store { vm, snapshot, unix_ms, base } => self.store(*vm, snapshot, unix_ms, base).await,
+            BackupTask::Store { vm, snapshot, unix_ms, base, has_damage } => {
+                self.store(*vm, snapshot, unix_ms, base, has_damage).await
+            }
             BackupTask::Fetch { id } => self.fetch(&id, &folder).await.map(|_| Answer::Nothing),
             BackupTask::Place { vm, snapshot } => {
                 let app = Arc::clone(&self.app);
@@ -125,6 +127,7 @@ impl Worker {
         snapshot: SnapshotId,
         unix_ms: u64,
         base: Option<(BackupId, SnapshotId)>,
+        has_damage: bool,
     ) -> Result<Answer, Failure> {
         let _turn = self.app.backups.storing.lock().await;
         let home = self.app.vm_state(vm.id);
@@ -137,7 +140,8 @@ impl Worker {
         let taken = |path: &PathBuf| path.metadata().map(|found| files::taken_bytes(&found).min(found.len()));
         vm.taken_bytes = blocking(move || paths.values().map(taken).sum::<io::Result<u64>>()).await?;
         let description = serde_json::to_string_pretty(&vm).map_err(failure)?;
-        let work = Work::Store { vm: vm.id.to_string(), unix_ms, summary: vm.name, description, files: stored, base };
+        let (vm, summary) = (vm.id.to_string(), vm.name);
+        let work = Work::Store { vm, unix_ms, summary, description, files: stored, base, has_damage };
         // The pool deletes the snapshot when running VMs need its room. Open files would keep that room.
         tokio::select! {
             answer = self.run(work) => answer,

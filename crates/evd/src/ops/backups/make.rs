@@ -90,7 +90,8 @@ async fn attempt(
         networks,
         taken_bytes: 0,
     };
-    let task = BackupTask::Store { vm: Box::new(described), snapshot, unix_ms: taken.unix_ms, base };
+    let has_damage = state.has_known_damage(target);
+    let task = BackupTask::Store { vm: Box::new(described), snapshot, unix_ms: taken.unix_ms, base, has_damage };
     let is_kept = |now: &Snapshot| now.is_complete() && now.hosts.contains(&host);
     let answer = match follow(call, host, scope_of(job), &before.access, task).await {
         Err(fault) if fault.failure.is_some() && call.state().snapshots.get(&snapshot).is_some_and(is_kept) => {

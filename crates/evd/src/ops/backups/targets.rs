@@ -29,7 +29,7 @@ pub fn list(call: &Call) -> Vec<BackupTargetView> {
         location: target.access.location.clone(),
         is_key_stored: target.is_key_stored,
         checked: timestamp(target.checked_unix_ms),
-        trouble: target.damage.clone().or_else(|| target.trouble.clone()),
+        trouble: target.damage.as_ref().or(target.trouble.as_ref()).or(target.undeleted.as_ref()).cloned(),
     };
     call.state().backup_targets.iter().map(view).collect()
 }

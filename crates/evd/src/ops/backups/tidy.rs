@@ -22,10 +22,23 @@ pub async fn forget(call: &Call, ids: &[BackupId]) -> Result<(), ApiError> {
     let (state, mut outcome) = (call.state(), Ok(()));
     for target in state.backup_targets.keys() {
         if !state.spare_backups(target, ids).is_empty() {
-            outcome = outcome.and(forget_in(call, target, ids).await);
+            let done = forget_in(call, target, ids).await;
+            let noted = note_deletion(call, target, done.as_ref().err().map(|error| error.message.clone())).await;
+            outcome = outcome.and(done).and(noted);
         }
     }
     outcome
+}
+
+/// Raises or ends the alert about a target's expired backups. `why` is the cause of a failed deletion.
+///
+/// # Errors
+/// The pool has no master.
+pub async fn note_deletion(call: &Call, target: &str, why: Option<String>) -> Result<(), ApiError> {
+    if call.state().backup_targets.get(target).is_none_or(|known| known.undeleted == why) {
+        return Ok(());
+    }
+    change(call, target, BackupChange::NotDeleted { why }).await.map(drop)
 }
 
 async fn forget_in(call: &Call, target: &str, ids: &[BackupId]) -> Result<(), ApiError> {
@@ -37,7 +50,8 @@ async fn forget_in(call: &Call, target: &str, ids: &[BackupId]) -> Result<(), Ap
     if ids.is_empty() { Ok(()) } else { delete_listed(call, target, ids, false).await }
 }
 
-fn is_expired(state: &PoolState, id: &BackupId) -> bool {
+#[must_use]
+pub fn is_expired(state: &PoolState, id: &BackupId) -> bool {
     let Some(backup) = state.backups.get(id) else { return false };
     let schedule = backup.schedule.as_ref().and_then(|name| state.schedules.get(name));
     schedule.is_some_and(|one| one.expired(backup.vm, state, &zone(&one.plan)).contains(&Made::Backup(id.clone())))
