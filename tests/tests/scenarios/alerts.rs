@@ -1,90 +1,19 @@
 //! People hear of what happens, also when several things fail at once.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ev_api::event::EventView;
-use ev_lab::{DiskKind, Network};
-use ev_tests::{Api, Pool, TestLab, eventually};
+use ev_lab::DiskKind;
+use ev_tests::{Api, Pool, Server, TestLab, eventually};
 use serde_json::Value;
-use tempfile::TempDir;
 
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/ev-notify/tests");
 const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
-/// The machine on which the receivers run: hosts reach it, and it stays up.
-const MACHINE: &str = "q1";
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A program that takes messages and keeps them in files.
-pub struct Server {
-    program: Child,
-    folder: TempDir,
-}
-
-impl Server {
-    /// `program` is one of the test servers of `ev-notify`.
-    pub fn start(lab: &TestLab, program: &str, kind: &str, port: u16, more: &[&str]) -> Self {
-        let folder = tempfile::tempdir().expect("a folder");
-        let mut command = lab.command(MACHINE, "/usr/bin/python3").expect("the machine runs");
-        command.arg(Path::new(PROGRAMS).join(program)).arg(folder.path()).arg(kind).arg(at(lab, port)).args(more);
-        let program = command.stdin(Stdio::null()).spawn().expect("the server starts");
-        eventually("the server", LIMIT, || if folder.path().join("up").exists() { Ok(()) } else { Err("not up") });
-        Self { program, folder }
-    }
-
-    fn webhook(lab: &TestLab) -> Self {
-        Self::start(lab, "hook_server.py", "http", 8080, &[SECRET, "0"])
-    }
-
-    /// The text of each message.
-    pub fn messages(&self) -> Vec<String> {
-        let files = std::fs::read_dir(self.folder.path()).expect("the folder is there");
-        let files = files.map(|entry| entry.expect("it is there").path());
-        let kept =
-            |path: &PathBuf| path.extension().is_some_and(|kind| kind == "json" || kind == "mail" || kind == "log");
-        files.filter(kept).map(|path| std::fs::read_to_string(path).expect("it is text")).collect()
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.program.kill();
-        let _ = self.program.wait();
-    }
-}
-
-pub fn at(lab: &TestLab, port: u16) -> String {
-    let node = lab.plan().node(MACHINE).expect("it is in the lab");
-    format!("{}:{port}", node.address(Network::Management).expect("it has one"))
-}
-
-/// Net-snmp's receiver, which prints each trap.
-fn trap_receiver(lab: &TestLab) -> Server {
-    let net_snmp = ev_tests::net_snmp();
-    let folder = tempfile::tempdir().expect("a folder");
-    let config = folder.path().join("snmptrapd.conf");
-    std::fs::write(&config, "authCommunity log house\n").expect("the folder can be written");
-    let log = std::fs::File::create(folder.path().join("traps.log")).expect("the folder can be written");
-    let root = net_snmp.join("root/usr");
-    let mut command =
-        lab.command(MACHINE, root.join("sbin/snmptrapd").to_str().expect("text")).expect("the machine runs");
-    command
-        .env("LD_LIBRARY_PATH", root.join("lib/x86_64-linux-gnu"))
-        .env("MIBDIRS", net_snmp.join("mibs"))
-        .env("SNMP_PERSISTENT_DIR", folder.path())
-        .args(["-f", "-Lo", "-C", "-n", "-c"])
-        .arg(config)
-        .arg(format!("udp:{}", at(lab, 1162)))
-        .stdin(Stdio::null())
-        .stderr(log.try_clone().expect("it can be shared"))
-        .stdout(log);
-    let server = Server { program: command.spawn().expect("it starts"), folder };
-    let is_up = || server.messages().iter().any(|text| text.contains("NET-SNMP version"));
-    eventually("snmptrapd", LIMIT, || if is_up() { Ok(()) } else { Err(server.messages().concat()) });
-    server
+fn webhook(lab: &TestLab) -> Server {
+    Server::start(lab, "hook_server.py", "http", 8080, &[SECRET, "0"])
 }
 
 /// Adds a receiver whose secret `ev` reads from a file.
@@ -95,7 +24,7 @@ fn add(pool: &Pool<'_>, arguments: &[&str], secret: &str) {
 }
 
 fn add_webhook(lab: &TestLab, pool: &Pool<'_>, least: &str) {
-    let url = format!("http://{}/hook", at(lab, 8080));
+    let url = format!("http://{}/hook", Server::at(lab, 8080));
     add(pool, &["webhook", &url, "--least", least, "--secret-file"], SECRET);
 }
 
@@ -107,13 +36,16 @@ fn each_receiver_hears_of_a_dead_host_within_ten_seconds() {
     eventually("no alert", LIMIT, || if alerts() == "[]" { Ok(()) } else { Err(alerts()) });
     // A second message would leave 30 s after the first, so nothing is told of what happened until now.
     let servers = [
-        ("the webhook", Server::webhook(&lab)),
+        ("the webhook", webhook(&lab)),
         ("mail", Server::start(&lab, "smtp_server.py", "plain", 2525, &[])),
-        ("a trap", trap_receiver(&lab)),
+        ("a trap", Server::traps(&lab)),
     ];
     add_webhook(&lab, &pool, "warning");
-    pool.ok("h1", &["notify-add", "mail", "anna@example.org", "--smtp", &at(&lab, 2525), "--security", "plain"]);
-    add(&pool, &["snmp", &at(&lab, 1162), "--community-file"], "house");
+    pool.ok(
+        "h1",
+        &["notify-add", "mail", "anna@example.org", "--smtp", &Server::at(&lab, 2525), "--security", "plain"],
+    );
+    add(&pool, &["snmp", &Server::at(&lab, 1162), "--community-file"], "house");
     lab.kill("h2").expect("it runs");
     let died = Instant::now();
     for (name, server) in &servers {
@@ -172,7 +104,7 @@ fn of_nine_thousand_changes_none_is_missing_after_receiver_master_and_disk_have_
         slow.join().expect("it ends");
     });
 
-    let server = Server::webhook(&lab);
+    let server = webhook(&lab);
     let made: BTreeSet<u64> = events("h2").iter().map(|event| event.number).filter(|number| *number > first).collect();
     assert!(made.len() >= usize::try_from(CHANGES).expect("it is small"), "{} events", made.len());
     // The pool master repeats a failed message after ten minutes at most. Newer events follow 30 s later.

@@ -10,9 +10,7 @@ use ev_api::drill::DrillVerdict::{self, Broken, Kept, Skipped, Unproven};
 use ev_api::drill::{DrillFinding, DrillReport};
 use ev_api::pool::PoolView;
 use ev_api::vm::Done;
-use ev_tests::{ChangedQemu, Pool, System, TestLab, TinyImage, eventually, use_console};
-
-use crate::alerts::{Server, at};
+use ev_tests::{ChangedQemu, Pool, Server, System, TestLab, TinyImage, eventually, use_console};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -20,7 +18,7 @@ fn wait(what: &str, is_so: impl Fn() -> bool) {
     eventually(what, LIMIT, || if is_so() { Ok(()) } else { Err("not yet") });
 }
 
-fn back_up(lab: &TestLab, pool: Pool<'_>) {
+pub fn back_up(lab: &TestLab, pool: Pool<'_>) {
     pool.ok("h1", &["backup-target-add", "nas", lab.outside("nas").to_str().unwrap()]);
     pool.ok("h1", &["vm-backup", "tiny", "--to", "nas", "--wait"]);
 }
@@ -30,10 +28,10 @@ fn mail_server(lab: &TestLab) -> Server {
 }
 
 fn add_mail(lab: &TestLab, pool: Pool<'_>) {
-    pool.ok("h1", &["notify-add", "mail", "anna@example.org", "--smtp", &at(lab, 2525), "--security", "plain"]);
+    pool.ok("h1", &["notify-add", "mail", "anna@example.org", "--smtp", &Server::at(lab, 2525), "--security", "plain"]);
 }
 
-fn drill(pool: Pool<'_>, boot_s: u64) -> DrillReport {
+pub fn drill(pool: Pool<'_>, boot_s: u64) -> DrillReport {
     let outcome = pool.ev("h1", &["drill", "--yes", "--boot-seconds", &boot_s.to_string()]);
     println!("{}", pool.ok("h1", &["drill-show"]));
     let report: DrillReport = pool.json("h2", &["drill-show"]);
