@@ -22,7 +22,7 @@ use crate::site::{LIMIT, Site};
 /// As in `guests/tiny/src/record.rs`.
 const BLOCK_BYTES: usize = 4_096;
 /// Says what the machine that runs this lacks.
-const EMULATED: &str = "emulated";
+pub const EMULATED: &str = "emulated";
 
 /// What the pool has promised before a fault.
 pub struct Forecast {

@@ -11,13 +11,14 @@ mod faults;
 mod guest;
 mod import;
 mod operations;
+mod pager;
 mod site;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ev_lab::RepairKind;
-use ev_tests::TestLab;
+use ev_tests::{Server, TestLab};
 use fastrand::Rng;
 
 use faults::Fault;
@@ -36,7 +37,7 @@ fn main() {
     TestLab::remove_all_at_ctrl_c();
     let lab = TestLab::up(2, 1);
     let (mut site, mut rng) = (Site::build(&lab), Rng::with_seed(seed));
-    let (begin, mut counts) = (Instant::now(), BTreeMap::<String, u64>::new());
+    let (begin, mut counts) = (Instant::now(), BTreeMap::<String, usize>::new());
     let mut number = 0;
     while begin.elapsed() < Duration::from_secs(minutes * 60) {
         number += 1;
@@ -47,6 +48,7 @@ fn main() {
     }
     operations::restore_all(&site);
     checks::compare_replicas(&site);
+    counts.insert("alerts that the pager got".to_owned(), site.pager.check());
     println!("seed {seed}: {number} rounds passed, and none of {} acknowledged writes was lost", site.written);
     for (happened, count) in counts {
         println!("{count:>5}  {happened}");
@@ -72,6 +74,9 @@ fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
             happened.push("forecasts that came true".to_owned());
         }
         fault.end(site.lab).expect("the lab can do it");
+        if matches!(&fault, Fault::PowerCut(machines) if machines.contains(&Server::MACHINE)) {
+            site.pager.start_again(site.lab);
+        }
         if let Fault::DeadDrive(host, _, RepairKind::Blank) = fault {
             blank = Some(host);
         }

@@ -12,6 +12,7 @@ use ev_tests::{Pool, TestLab, TinyImage, eventually};
 use serde::de::DeserializeOwned;
 
 use crate::guest::Guest;
+use crate::pager::Pager;
 
 pub const HOSTS: [&str; 2] = ["h1", "h2"];
 /// For anything that the pool must do without a person.
@@ -23,6 +24,7 @@ const DISK_BYTES: u64 = 32 << 20;
 pub struct Site<'a> {
     pub lab: &'a TestLab,
     pub pool: Pool<'a>,
+    pub pager: Pager,
     pub guests: Vec<Guest>,
     /// The snapshots that nobody has deleted, by VM and name, with the counts of writes that each can have.
     pub snapshots: BTreeMap<(&'static str, String), RangeInclusive<u64>>,
@@ -36,9 +38,11 @@ impl<'a> Site<'a> {
     pub fn build(lab: &'a TestLab) -> Self {
         let guests =
             vec![Guest::new("plain", "10.10.3.31"), Guest::new("fast", "10.10.3.32"), Guest::new(OWN, "10.10.3.33")];
+        let pool = Pool::create(lab);
         let site = Self {
             lab,
-            pool: Pool::create(lab),
+            pool,
+            pager: Pager::add(lab, pool),
             guests,
             snapshots: BTreeMap::new(),
             backups: BTreeMap::new(),
