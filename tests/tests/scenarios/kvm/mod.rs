@@ -2,6 +2,7 @@
 
 mod database;
 mod devices;
+mod drill;
 mod hosts;
 mod raising;
 mod slow_disks;
