@@ -1,6 +1,8 @@
 //! Disks that are kept although no VM uses them: those of deleted VMs go early if a storage is nearly full, and those that a host has put aside
 //! are an alert until a person has decided about them. A host that can't use its storage is an alert too.
 
+use std::time::Duration;
+
 use super::Master;
 use super::alerts::Wanted;
 use super::deletions::Deletion;
@@ -13,6 +15,8 @@ use crate::vm::Vm;
 const MIB: u64 = 1 << 20;
 /// A full storage costs at most one deleted VM in this time.
 const PURGE_PAUSE_MS: u64 = 30_000;
+/// A host reports the space of a deleted snapshot as free within this time.
+const FREEING_TIME: Duration = Duration::from_secs(10);
 
 impl Master {
     /// What a host has put aside; replaces what was known.
@@ -44,14 +48,19 @@ impl Master {
     }
 
     /// Frees space on hosts that have less than their reserve. Snapshots that a person has taken stay.
-    pub(super) fn make_room(&self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn make_room(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         for (host, _) in self.storage.iter().filter(|(_, storage)| storage.is_short()) {
-            let is_own = |snapshot: &Snapshot| {
-                let is_there = snapshot.standing != SnapshotStanding::Deleted && snapshot.may_be_on(*host);
-                snapshot.purpose != SnapshotPurpose::Person && is_there
-            };
-            let own = state.snapshots.iter().filter(|(_, snapshot)| is_own(snapshot));
-            out.extend(own.map(|(id, _)| Command::Snapshot { id: *id, change: SnapshotChange::Delete }));
+            let is_own = |snapshot: &Snapshot| snapshot.purpose != SnapshotPurpose::Person && snapshot.may_be_on(*host);
+            for (id, snapshot) in state.snapshots.iter().filter(|(_, snapshot)| is_own(snapshot)) {
+                self.own_snapshot_seen.insert(*host, now);
+                if snapshot.standing != SnapshotStanding::Deleted {
+                    out.push(Command::Snapshot { id: *id, change: SnapshotChange::Delete });
+                }
+            }
+            // Nobody misses Evenkeel's own snapshots, and their space may be enough.
+            if self.own_snapshot_seen.get(host).is_some_and(|seen| now.since(*seen) < FREEING_TIME) {
+                continue;
+            }
             // One at a time: its space is free only some seconds later.
             let is_awaited = state.purged.values().any(|at| unix_ms < at.saturating_add(PURGE_PAUSE_MS));
             // Disks on other storages take no space here.

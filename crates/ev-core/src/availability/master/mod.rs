@@ -147,6 +147,8 @@ pub struct Master {
     without_memory_since: BTreeMap<VmId, Instant>,
     /// What each host has put aside; nothing is known of a host that is not in here.
     put_aside: BTreeMap<HostId, Vec<PutAside>>,
+    /// When a host with less than its reserve last had a snapshot that Evenkeel took for its own use.
+    own_snapshot_seen: BTreeMap<HostId, Instant>,
     /// Why each host can't use the storage of its replicas, if so; nothing is known of a host that is not in here.
     storage_away: BTreeMap<HostId, Option<String>>,
     /// Why each host can't write its audit trail, with the same gaps.
@@ -205,6 +207,7 @@ impl Master {
             held_back: BTreeMap::new(),
             without_memory_since: BTreeMap::new(),
             put_aside: BTreeMap::new(),
+            own_snapshot_seen: BTreeMap::new(),
             storage_away: BTreeMap::new(),
             audit_trouble: BTreeMap::new(),
             kvm_trouble: BTreeMap::new(),
@@ -372,6 +375,7 @@ impl Master {
         self.reboots.retain(|vm, _| state.vms.contains_key(vm));
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
         self.pending.retain(|vm, pending| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == pending.seen));
+        self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
         self.put_aside.retain(|host, _| state.members.contains_key(host));
         self.storage_away.retain(|host, _| state.members.contains_key(host));
         self.audit_trouble.retain(|host, _| state.members.contains_key(host));

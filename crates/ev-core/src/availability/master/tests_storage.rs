@@ -88,7 +88,7 @@ fn the_alert_of_a_full_storage_names_the_command_that_deletes_the_largest_snapsh
 }
 
 #[test]
-fn a_full_storage_costs_the_oldest_deleted_vm_and_no_snapshot_of_a_person() {
+fn a_full_storage_costs_own_snapshots_then_the_oldest_deleted_vm_and_no_snapshot_of_a_person() {
     let mut state = upgraded(protected());
     protect(&mut state, 2);
     let snapshot = |number, vm, purpose| {
@@ -103,20 +103,24 @@ fn a_full_storage_costs_the_oldest_deleted_vm_and_no_snapshot_of_a_person() {
     state.must(Command::VmDelete { id: vm_id(1) });
     let mut master = Master::new(H2);
     master.elected(at(0));
-    let mut removed = |percent, unix_ms| {
+    let mut removed = |state: &mut PoolState, percent, now_ms| {
         master.host_storage(H1, free(percent));
         let mut out = Vec::new();
-        master.tick(at(10_000), unix_ms, &state, &mut out);
+        master.tick(at(now_ms), 2_000, state, &mut out);
         out.retain(|command| matches!(command, Command::VmPurge { .. } | Command::Snapshot { .. }));
         for command in out.clone() {
             state.must(command);
         }
         out
     };
-    assert_eq!(removed(6, 2_000), []);
-    let delete = Command::Snapshot { id: SnapshotId(Uuid::from_u128(2)), change: SnapshotChange::Delete };
-    assert_eq!(removed(4, 2_000), [delete, Command::VmPurge { id: vm_id(1) }]);
-    assert_eq!(removed(4, 2_000), []);
+    assert_eq!(removed(&mut state, 6, 10_000), []);
+    let id = SnapshotId(Uuid::from_u128(2));
+    assert_eq!(removed(&mut state, 4, 10_000), [Command::Snapshot { id, change: SnapshotChange::Delete }]);
+    assert_eq!(removed(&mut state, 4, 30_000), [], "the host still has the snapshot");
+    state.must(Command::Snapshot { id, change: SnapshotChange::Gone { host: H1, why: String::new() } });
+    assert_eq!(removed(&mut state, 4, 31_000), [], "the host's report can be older than the deletion");
+    assert_eq!(removed(&mut state, 4, 40_000), [Command::VmPurge { id: vm_id(1) }]);
+    assert_eq!(removed(&mut state, 4, 40_000), []);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ev_core::drill::{self, BootSigns, MARGIN_MIB};
 use ev_core::ids::VmId;
+use ev_core::schedules::is_low_on_space;
 use ev_core::vm::{Boot, Level, Vm};
 use ev_storage::durable::remove_all;
 use ev_vm::throwaway::{self, Seen};
@@ -66,6 +67,14 @@ async fn prepare(call: &Call) -> io::Result<()> {
     spawn_blocking(create).await?
 }
 
+/// A drill gives its room up at twice the reserve, because below the reserve the pool deletes old snapshots and deleted VMs.
+fn why_stop(call: &Call) -> Option<String> {
+    if is_low_on_space(&call.state(), call.member.host) {
+        return Some(format!("the storage of {} is nearly full", call.app.config.name));
+    }
+    is_cancelled(call).then(|| CANCELLED.to_owned())
+}
+
 pub(super) async fn restore(call: &Call, vm: VmId) -> Result<(Restored, String), Found> {
     let (state, held) = (call.state(), FOLDERS.lock().await);
     let (Some(vm), Some((id, backup))) = (state.vms.get(&vm), drill::newest_backup(&state, vm)) else {
@@ -80,7 +89,7 @@ pub(super) async fn restore(call: &Call, vm: VmId) -> Result<(Restored, String),
     let ([disks, _], start) = (folders(call), Instant::now());
     let config = tokio::select! {
         config = Box::pin(backups::restore_into(call, id, &disks)) => config,
-        () = until(|| is_cancelled(call).then_some(())) => return Err(Found::skipped(CANCELLED)),
+        why = until(|| why_stop(call)) => return Err(Found::skipped(why)),
     };
     let config =
         config.map_err(|error| Found::broken(format!("{host} could not restore {which}: {}", error.message)))?;
@@ -108,17 +117,13 @@ fn signs(seen: &Seen, needs_disk: bool) -> BootSigns<'_> {
 pub(super) async fn boot(call: &Call, restored: &Restored, boot_s: u64) -> Found {
     let (app, host, vm) = (&call.app, call.member.host, &restored.vm);
     let guest_mib = u64::from(vm.config.memory_mib);
-    let free_bytes = || call.member.live.status_of(host)?.free_bytes;
-    let free_before = free_bytes().unwrap_or_default();
     // Real VMs come first, also those that start during the test.
     let must_stop = |free_mib_min: u64| {
         let is_spare = drill::spare_mib(&call.state(), host, app.machine.memory_mib) >= guest_mib;
         if !is_spare || available_mib().is_some_and(|mib| mib < free_mib_min) {
             Some(format!("{} can't spare {guest_mib} MiB of memory beside its VMs", app.config.name))
-        } else if free_bytes().is_some_and(|free| free < free_before / 2) {
-            Some(format!("the storage of {} is filling up", app.config.name))
         } else {
-            is_cancelled(call).then(|| CANCELLED.to_owned())
+            why_stop(call)
         }
     };
     if let Some(why) = must_stop(guest_mib + MARGIN_MIB) {
