@@ -78,8 +78,9 @@ impl PoolState {
     /// Those of `ids` that a schedule may delete in a target now. Each VM's last good backup stays.
     #[must_use]
     pub fn spare_backups(&self, target: &str, ids: &[BackupId]) -> Vec<BackupId> {
-        // A deletion moves the data of other backups, which a restore would take for damage.
-        let is_read = self.backup_works().any(|(_, of, work)| of == target && work.reads().is_some());
+        // A deletion moves the data of other backups, which a restore or a drill would take for damage.
+        let is_read = self.running_drill().is_some()
+            || self.backup_works().any(|(_, of, work)| of == target && work.reads().is_some());
         if is_read || self.backup_targets.get(target).is_none_or(|known| known.damage.is_some()) {
             return Vec::new();
         }

@@ -6,8 +6,8 @@ use uuid::Uuid;
 use crate::ids::SnapshotId;
 use crate::pool::fixtures::{H1, add_backup, protected, upgraded, vm_id};
 use crate::pool::{
-    Backup, BackupChange, BackupId, BackupRun, BackupWork, Command, JobKind, Outcome, PoolState, SnapshotChange,
-    SnapshotPurpose, backup_snapshot_name,
+    Backup, BackupChange, BackupId, BackupRun, BackupWork, Command, DrillChange, JobKind, Outcome, PoolState,
+    SnapshotChange, SnapshotPurpose, backup_snapshot_name,
 };
 
 fn command(change: BackupChange) -> Command {
@@ -73,13 +73,16 @@ fn one_check_begins_after_a_week_and_a_vanished_backup_is_an_alert_until_it_retu
 }
 
 #[test]
-fn schedules_delete_nothing_in_a_target_with_damage_or_during_a_restore() {
+fn schedules_delete_nothing_in_a_target_with_damage_or_during_a_drill_or_a_restore() {
     let mut state = upgraded(protected());
     let ids = [1, 2].map(|unix_ms| add_backup(&mut state, 1, "nas", unix_ms, None));
     state.must(command(BackupChange::Checked { damage: Some("rot".to_owned()) }));
     assert!(state.spare_backups("nas", &ids).is_empty());
     state.must(command(BackupChange::Checked { damage: None }));
     assert_eq!(state.spare_backups("nas", &ids), ids[..1]);
+    let mut drilled = state.clone();
+    drilled.run(Command::Drill { change: DrillChange::Begin { vms: [vm_id(1)].into(), boot_s: 1 } });
+    assert!(drilled.spare_backups("nas", &ids).is_empty());
     let work = BackupWork::Files { id: ids[1].clone(), host: H1, file_system: None, paths: Vec::new() };
     state.must(command(BackupChange::Begin { work }));
     assert!(state.spare_backups("nas", &ids).is_empty());

@@ -17,6 +17,7 @@ use ev_core::pool::{
 };
 use ev_core::qemu_versions::newest_machine;
 use ev_core::vm::{Boot, VmConfig};
+use futures::TryFutureExt;
 use uuid::Uuid;
 
 use super::here::{Worker, described};
@@ -149,11 +150,23 @@ pub fn host_with_files(call: &Call, job: &str) -> Result<PoolMember, ApiError> {
     refuse(ErrorCode::NotFound, format!("job {job} has read no files from a backup"), "see ev job-list")
 }
 
-/// Marks the backup as damaged if that is why the work has failed.
-async fn noted<T>(call: &Call, target: &str, id: &BackupId, outcome: Result<T, Fault>) -> Result<T, ApiError> {
-    let damage = outcome.as_ref().err().and_then(Fault::damage);
-    if let Some(why) = damage {
+/// Reads a backup, and notes in the pool state whether it is damaged. `reads_all`: a success proves that it is whole.
+async fn read_and_note<T, F: Future<Output = Result<T, Fault>>>(
+    call: &Call,
+    (target, id): (&str, &BackupId),
+    reads_all: bool,
+    read: impl Fn() -> F,
+) -> Result<T, ApiError> {
+    let mut outcome = read().await;
+    // It also looks like damage if the target is unmounted, or if a deletion moves data during the restore.
+    if outcome.as_ref().is_err_and(|fault| fault.damage().is_some()) {
+        outcome = read().await;
+    }
+    let is_marked = call.state().backups.get(id).is_some_and(|backup| backup.damaged.is_some());
+    if let Some(why) = outcome.as_ref().err().and_then(Fault::damage) {
         change(call, target, BackupChange::Damaged { ids: vec![id.clone()], why }).await?;
+    } else if reads_all && is_marked && outcome.is_ok() {
+        change(call, target, BackupChange::Whole { ids: vec![id.clone()] }).await?;
     }
     outcome.map_err(ApiError::from)
 }
@@ -161,16 +174,7 @@ async fn noted<T>(call: &Call, target: &str, id: &BackupId, outcome: Result<T, F
 async fn order(call: &Call, (job, id, host): Reading<'_>, task: BackupTask) -> Result<Answer, ApiError> {
     let target = find(&call.state(), &id.0)?.1.target.clone();
     let (access, reads_all) = (access(call, &target)?, matches!(task, BackupTask::Fetch { .. }));
-    let mut outcome = follow(call, host, scope_of(job), &access, task.clone()).await;
-    // It also looks like damage if the target is unmounted, or if a deletion moves data during the restore.
-    if outcome.as_ref().is_err_and(|fault| fault.damage().is_some()) {
-        outcome = follow(call, host, scope_of(job), &access, task).await;
-    }
-    let is_marked = call.state().backups.get(id).is_some_and(|backup| backup.damaged.is_some());
-    if reads_all && is_marked && outcome.is_ok() {
-        change(call, &target, BackupChange::Whole { ids: vec![id.clone()] }).await?;
-    }
-    noted(call, &target, id, outcome).await
+    read_and_note(call, (&target, id), reads_all, || follow(call, host, scope_of(job), &access, task.clone())).await
 }
 
 async fn describe(call: &Call, reading: Reading<'_>) -> Result<BackedUpVm, ApiError> {
@@ -185,9 +189,8 @@ async fn describe(call: &Call, reading: Reading<'_>) -> Result<BackedUpVm, ApiEr
 pub async fn restore_into(call: &Call, id: &BackupId, folder: &Path) -> Result<VmConfig, ApiError> {
     let target = find(&call.state(), &id.0)?.1.target.clone();
     let worker = Worker { app: Arc::clone(&call.app), access: access(call, &target)?, tell: teller() };
-    let fetched = Box::pin(worker.fetch(id, folder)).await;
-    let outcome = fetched.map_err(|failure| Fault { host: call.app.config.name.clone(), failure: Some(failure) });
-    noted(call, &target, id, outcome).await
+    let fault = |failure| Fault { host: call.app.config.name.clone(), failure: Some(failure) };
+    read_and_note(call, (&target, id), true, || Box::pin(worker.fetch(id, folder)).map_err(fault)).await
 }
 
 pub(super) async fn files(
