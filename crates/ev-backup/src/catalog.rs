@@ -46,7 +46,8 @@ impl Snapshot {
 
     fn sealed(&self) -> Option<Listed> {
         let unix_ms = self.value("unix-ms")?.parse().ok()?;
-        Some(Listed { id: self.value(SEALS)?, vm: self.value("vm")?, unix_ms, summary: self.value("summary")? })
+        let number = self.value("number").and_then(|text| text.parse().ok()).unwrap_or_default();
+        Some(Listed { id: self.value(SEALS)?, vm: self.value("vm")?, number, unix_ms, summary: self.value("summary")? })
     }
 }
 
@@ -68,6 +69,12 @@ impl Catalog {
         let mut backups: Vec<_> = sealed.filter(|backup| disks.remove(backup.id.as_str())).collect();
         backups.sort_by_key(|backup| backup.unix_ms);
         backups
+    }
+
+    /// The number of a VM's next backup.
+    pub fn next_number(&self, vm: &str) -> u64 {
+        let numbers = self.backups().into_iter().filter(|backup| backup.vm == vm).map(|backup| backup.number);
+        numbers.max().unwrap_or_default().saturating_add(1)
     }
 
     /// The snapshots with disks that have no seal, although a later backup of their VM has one.

@@ -121,6 +121,9 @@ pub enum Answer {
 pub struct Listed {
     pub id: String,
     pub vm: String,
+    /// Higher than that of each earlier backup of the VM in the target, whatever the clocks said.
+    #[serde(default)]
+    pub number: u64,
     pub unix_ms: u64,
     pub summary: String,
 }

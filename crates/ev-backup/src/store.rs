@@ -91,19 +91,21 @@ fn store(restic: &Restic, request: &Request, source: Source, parent: &str) -> Re
             fail(cause, format!("the target has damage that could not be repaired. Use a new target: {text}"))
         })?;
     }
-    let sent_bytes = disks.data_added + seal(restic, request, id, &source.manifest)?.data_added;
+    let number = catalog.next_number(&request.vm);
+    let sent_bytes = disks.data_added + seal(restic, request, (id, number), &source.manifest)?.data_added;
     let can_be_base = source.manifest.files.iter().any(|(name, stored)| {
         stored.parts.keys().any(|number| changes::shares_blocks(&source.files[name], stored.range(*number)))
     });
     Ok(Answer::Stored { id: id.to_owned(), read_bytes: source.read_bytes, sent_bytes, can_be_base })
 }
 
-fn seal(restic: &Restic, request: &Request, id: &str, manifest: &Manifest) -> Result<Summary> {
+fn seal(restic: &Restic, request: &Request, (id, number): (&str, u64), manifest: &Manifest) -> Result<Summary> {
     let folder = restic.folder("seal")?;
     let json = serde_json::to_vec(manifest).context("encode the manifest")?;
     fs::write(folder.join(manifest::NAME), json).context("write the manifest")?;
     let (vm, time) = (tag("vm", &request.vm), tag("unix-ms", &request.unix_ms.to_string()));
-    back_up(restic, &folder, &["--force", &tag(catalog::SEALS, id), &vm, &time, &tag("summary", &request.summary)])
+    let (number, summary) = (tag("number", &number.to_string()), tag("summary", &request.summary));
+    back_up(restic, &folder, &["--force", &tag(catalog::SEALS, id), &vm, &number, &time, &summary])
 }
 
 /// Stores the content of a folder as a snapshot.

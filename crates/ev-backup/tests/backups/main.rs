@@ -6,7 +6,7 @@ mod tools;
 
 use std::fs;
 
-use ev_backup::order::{Cause, Work};
+use ev_backup::order::{Answer, Cause, Work};
 
 use crate::place::{MIB, Running, path, shell, wait_until, with_place};
 
@@ -22,6 +22,8 @@ fn only_changed_parts_are_read_and_plain_restic_restores_the_disk() {
         place.restore(1).unwrap();
         shell(&format!("restic restore {} --target plain; cat plain/disk-0/*/* | cmp - disk", place.ids[1]));
         assert_eq!(shell("cat plain/vm.json"), "backup 1");
+        let Ok(Answer::Listed(all)) = place.run(Work::List) else { panic!() };
+        assert_eq!(all.iter().map(|listed| listed.number).collect::<Vec<_>>(), [1, 2]);
     });
 }
 

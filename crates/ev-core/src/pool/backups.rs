@@ -99,6 +99,9 @@ pub struct Backup {
     pub is_leaving: bool,
     /// `None`: it was found in the target.
     pub run: Option<BackupRun>,
+    /// Of a backup that was found: its place among the VM's backups, as the target has counted them.
+    #[serde(default)]
+    pub number: u64,
 }
 
 /// How this pool made a backup.
@@ -113,7 +116,7 @@ impl Backup {
     /// A backup that a target lists.
     #[must_use]
     pub fn found(vm: VmId, vm_name: String, target: String, unix_ms: u64) -> Self {
-        Self { vm, vm_name, target, unix_ms, schedule: None, damaged: None, is_leaving: false, run: None }
+        Self { vm, vm_name, target, unix_ms, schedule: None, damaged: None, is_leaving: false, run: None, number: 0 }
     }
 
     #[must_use]
@@ -121,10 +124,10 @@ impl Backup {
         self.damaged.is_none() && !self.is_leaving
     }
 
-    /// Sorts backups, the newest last. The numbers of jobs rise even when a clock jumps.
+    /// Sorts the backups of a VM, the newest last. The numbers of jobs and backups rise even when a clock jumps.
     #[must_use]
-    pub fn order(&self) -> (u64, u64) {
-        (self.run.map_or(0, |run| run.job), self.unix_ms)
+    pub fn order(&self) -> (u64, u64, u64) {
+        (self.run.map_or(0, |run| run.job), self.number, self.unix_ms)
     }
 }
 
@@ -208,15 +211,12 @@ impl PoolState {
         last
     }
 
-    /// Why a VM's last good backup in a target may not have its newest data.
+    /// Whether the target has a newer backup of the same VM, good or not.
     #[must_use]
-    pub fn doubt_of_newest(&self, last: &Backup, unix_ms: u64) -> Option<&'static str> {
-        let is_newer =
-            |other: &Backup| other.vm == last.vm && other.target == last.target && other.order() > last.order();
-        if self.backups.values().any(is_newer) {
-            return Some("is not the newest, which is damaged or being deleted");
-        }
-        (last.unix_ms > unix_ms).then_some("has a time in the future, so another backup can be newer")
+    pub fn has_newer_backup(&self, one: &Backup) -> bool {
+        self.backups
+            .values()
+            .any(|other| other.vm == one.vm && other.target == one.target && other.order() > one.order())
     }
 
     /// Whether a new backup in this target could build on damaged data. It must then be read back before it is listed.

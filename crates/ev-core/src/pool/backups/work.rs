@@ -243,7 +243,7 @@ impl PoolState {
         }
         // If the list becomes full, it has the newest backups of every VM.
         let mut found: Vec<_> = listed.into_iter().collect();
-        found.sort_by_key(|(_, backup)| Reverse(backup.unix_ms));
+        found.sort_by_key(|(_, backup)| Reverse(backup.order()));
         let (mut counts, mut ranks) = (BTreeMap::<VmId, usize>::new(), BTreeMap::new());
         for (id, backup) in &found {
             ranks.insert(id.clone(), *counts.entry(backup.vm).and_modify(|count| *count += 1).or_default());

@@ -102,13 +102,22 @@ fn a_backup_from_another_pool_does_not_replace_the_last_own_backup() {
 fn a_damaged_newest_backup_is_named_and_is_good_again_after_a_whole_restore() {
     let mut state = upgraded(protected());
     let [_, new] = [1, 2].map(|unix_ms| add_backup(&mut state, 1, "nas", unix_ms, None));
-    let doubt =
-        |state: &PoolState, unix_ms| state.doubt_of_newest(state.last_good_backup(vm_id(1)).unwrap().1, unix_ms);
+    let has_newer = |state: &PoolState| state.has_newer_backup(state.last_good_backup(vm_id(1)).unwrap().1);
     state.must(command(BackupChange::Damaged { ids: vec![new.clone()], why: "not found".to_owned() }));
-    assert!(doubt(&state, 2).unwrap().contains("damaged"));
+    assert!(has_newer(&state));
     state.must(command(BackupChange::Whole { ids: vec![new] }));
-    assert_eq!(doubt(&state, 2), None);
-    assert!(doubt(&state, 1).unwrap().contains("future"));
+    assert!(!has_newer(&state));
+}
+
+#[test]
+fn a_backup_with_a_time_in_the_future_is_not_the_newest_for_a_new_pool_or_a_drill() {
+    let mut state = upgraded(protected());
+    let ids = [9_000, 5].map(|unix_ms| add_backup(&mut state, 1, "nas", unix_ms, None));
+    for (id, number) in ids.iter().zip(1..) {
+        state.backups.get_mut(id).unwrap().number = number;
+    }
+    assert_eq!(*state.last_good_backups_in("nas")[&vm_id(1)].0, ids[1]);
+    assert_eq!(*crate::drill::newest_backup(&state, vm_id(1)).unwrap().0, ids[1]);
 }
 
 #[test]

@@ -25,7 +25,6 @@ use super::orders::{Fault, access, follow, scope_of};
 use super::{change, find, refused};
 use crate::between_hosts::{BackedUpVm, BackupTask};
 use crate::errors::refuse;
-use crate::host::clock::unix_ms_now;
 use crate::ops::protection::{moves, placement, protect};
 use crate::ops::vm::new_vm::{copied, macs};
 use crate::ops::vm::{device_work, new_disks};
@@ -65,14 +64,15 @@ pub async fn begin_all(call: &Call, target: &str) -> Result<BackupsRestoring, Ap
     let mut all = BackupsRestoring { jobs: Vec::new(), notes: bare.into_iter().collect() };
     // If several VMs had one name, the newest gets it.
     let mut last: Vec<_> = last.into_values().collect();
-    last.sort_by_key(|(_, backup)| Reverse(backup.order()));
+    last.sort_by_key(|(_, backup)| Reverse(backup.unix_ms));
     let mut used = BTreeSet::new();
     for (id, backup) in last {
         if state.has_had_vm(backup.vm) {
             all.notes.push(format!("{} is left out: the pool has this VM, or has deleted it", backup.vm_name));
             continue;
         }
-        if let Some(doubt) = state.doubt_of_newest(backup, unix_ms_now()) {
+        if state.has_newer_backup(backup) {
+            let doubt = "is not the newest, which is damaged or being deleted";
             all.notes.push(format!("backup {} of {} {doubt}: see ev backup-list", id.short(), backup.vm_name));
         }
         if placement::least_used(&call.member, &state, &used).is_none() {

@@ -94,10 +94,10 @@ pub async fn relist(call: &Call, target: &str) -> Result<(), ApiError> {
     let (before, access) = (call.state(), access(call, target)?);
     let answer = follow(call, call.member.host, Uuid::new_v4(), &access, BackupTask::Plain(Work::List)).await?;
     let Answer::Listed(listed) = answer else { return Err(unexpected()) };
-    let found = |Listed { id, vm, unix_ms, summary }: Listed| {
+    let found = |Listed { id, vm, number, unix_ms, summary }: Listed| {
         let vm = VmId(vm.parse().ok()?);
         let name = if check_name(&summary).is_ok() { summary } else { vm.to_string() };
-        Some((BackupId(id), Backup::found(vm, name, target.to_owned(), unix_ms)))
+        Some((BackupId(id), Backup { number, ..Backup::found(vm, name, target.to_owned(), unix_ms) }))
     };
     let changes = before.backups_listed(target, listed.into_iter().filter_map(found).collect());
     for one in changes {
