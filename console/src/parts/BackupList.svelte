@@ -24,6 +24,7 @@
   let shown = $state(SHOWN_AT_ONCE);
   let total = $state(0);
   let target = $state("");
+  let noFreeze = $state(false);
   let typed = $state("");
   let begun = $state<number | null>(null);
   let chosen = $state.raw<{ what: What; backup: Backup } | null>(null);
@@ -106,10 +107,15 @@
 {#if vm && !session.onlyLooks}
   <Form
     button="Back up now"
-    send={() => ask(api().POST("/v1/vms/{vm}/backups", { ...pathOf(vm), body: { target: target || null } }))}
+    send={() => ask(api().POST("/v1/vms/{vm}/backups", { ...pathOf(vm), body: { target: target || null, no_freeze: noFreeze } }))}
     off={lacks("operator", vm)}
   >
     <label>Target <input maxlength="63" bind:value={target} /><small>Only if the pool has several. {vm.name} keeps running</small></label>
+    <label>
+      File systems of the guest <select bind:value={noFreeze}>
+        <option value={false}>Freeze them</option><option value={true}>Do not freeze them</option>
+      </select>
+    </label>
   </Form>
 {/if}
 {#if chosen}

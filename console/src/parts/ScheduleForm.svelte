@@ -52,7 +52,7 @@
     const body = {
       work,
       target: work === "backup" ? target : null,
-      no_freeze: work === "snapshot" ? noFreeze : null,
+      no_freeze: work === "drill" ? null : noFreeze,
       vm: kind === "vm" ? chosen : null,
       label: kind === "label" ? chosen : null,
       all: kind === "all",
@@ -97,7 +97,8 @@
           </select>
           {#if loading.done && targets.length === 0}<small>Add a backup target first</small>{/if}
         </label>
-      {:else if work === "snapshot"}
+      {/if}
+      {#if work !== "drill"}
         <label>
           File systems of the guest <select bind:value={noFreeze}>
             <option value={false}>Freeze them</option><option value={true}>Do not freeze them</option>

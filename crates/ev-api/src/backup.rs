@@ -69,6 +69,9 @@ pub struct BackupView {
 pub struct BackupMake {
     /// Can be absent if the pool has only one target.
     pub target: Option<String>,
+    /// The guest agent does not freeze the guest's file systems. The backup is then like the disks after a power cut.
+    #[serde(default)]
+    pub no_freeze: bool,
 }
 
 /// A check of a target.

@@ -95,3 +95,24 @@ fn a_snapshot_has_file_systems_at_rest_and_is_taken_all_the_same_if_the_agent_ha
     load.wait_for_more(50, LIMIT);
     assert_eq!(load.stop().reconnects, 0, "the guest ran on");
 }
+
+#[test]
+fn a_backup_has_file_systems_at_rest_unless_a_person_declines() {
+    let lab = TestLab::up(1, 0);
+    let pool = Pool::create(&lab);
+    pool.ok("h1", &DebianGuest::find().import_arguments("db01"));
+    pool.ok("h1", &["vm-start", "db01"]);
+    pool.ok("h1", &["backup-target-add", "nas", lab.outside("nas").to_str().expect("a plain path")]);
+    let vm = pool.wait_vm("h1", "db01", "what the agent says", BOOT_LIMIT, |vm| vm.inside.system.is_some());
+    let plan = lab.plan();
+    let folder = plan.state_dir(plan.node("h1").expect("a host")).join(format!("vms/{}/snapshots", vm.uuid));
+    for (options, is_at_rest) in [(&[][..], true), (&["--no-freeze"], false)] {
+        pool.ok("h1", &[&["vm-backup", "db01", "--wait"], options].concat());
+        // The snapshot of the newest backup stays as the base of the next one.
+        let base = eventually("one snapshot to be left", LIMIT, || {
+            let all: Vec<_> = std::fs::read_dir(&folder).expect("a folder").flatten().collect();
+            if let [only] = &all[..] { Ok(only.path()) } else { Err(all.len()) }
+        });
+        assert_eq!(was_at_rest(&base.join("disk-0.raw")), is_at_rest, "{options:?}");
+    }
+}

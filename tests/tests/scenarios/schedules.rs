@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
+use ev_api::job::JobView;
 use ev_api::schedule::ScheduleView;
-use ev_tests::{Pool, TestLab, eventually, use_console};
+use ev_tests::{Pool, TestLab, TinyImage, eventually, use_console};
 
 use crate::snapshots::snapshots;
 
@@ -91,6 +92,28 @@ fn a_target_that_refuses_deletions_raises_an_alert_until_the_schedule_keeps_more
     println!("{}", ev(pool, "alert-list"));
     ev(pool, "schedule-set often --keep-last 50");
     wait_for_alerts(pool, "the alert to end", |alerts| !alerts.contains("backups-not-deleted"));
+}
+
+#[test]
+fn a_schedule_takes_no_further_snapshots_while_its_target_is_away() {
+    let lab = TestLab::up(1, 0);
+    let (pool, folder) = (Pool::create(&lab), lab.outside("backups"));
+    let [nas, away] = ["nas", "away"].map(|name| folder.join(name));
+    pool.ok("h1", &TinyImage::find().create_arguments("till", "16M", TinyImage::ADDRESS));
+    ev(pool, "vm-start till --wait");
+    pool.ok("h1", &["backup-target-add", "nas", nas.to_str().expect("a plain path")]);
+    std::fs::rename(&nas, &away).expect("it is there");
+    ev(pool, "schedule-add often backup --vm till --to nas --every 5s");
+    eventually("three failed runs", LIMIT, || {
+        let jobs: Vec<JobView> = pool.json("h1", &["job-list"]);
+        let failed = jobs.iter().filter(|job| job.message.contains("has no repository")).count();
+        if failed >= 3 { Ok(()) } else { Err(format!("{jobs:?}")) }
+    });
+    let log: String = lab.manager_logs().into_values().collect();
+    assert_eq!(log.matches("the disks were held for a snapshot").count(), 1);
+    std::fs::rename(&away, &nas).expect("it is there");
+    wait_for_alerts(pool, "a good run", |alerts| !alerts.contains("schedule-failed"));
+    assert!(pool.vm("h1", "till").last_backup.is_some());
 }
 
 #[test]

@@ -109,7 +109,12 @@ pub enum JobKind {
     #[display("export the snapshot {name}")]
     ExportSnapshot { snapshot: SnapshotId, name: String, host: HostId, disks: DiskFormat, key: String },
     #[display("back up to {target}")]
-    Backup { target: String, schedule: Option<String> },
+    Backup {
+        target: String,
+        schedule: Option<String>,
+        #[serde(default)]
+        no_freeze: bool,
+    },
     #[display("{work}")]
     BackupWork { target: String, work: BackupWork },
     /// A VM has at most one such job at a time.
@@ -289,9 +294,11 @@ impl PoolState {
         if let JobKind::Backup { target, .. } = &kind {
             self.check_new_backup(target)?;
         }
-        if let JobKind::Backup { schedule: None, .. } = &kind {
+        if let JobKind::Backup { target, schedule: None, .. } = &kind {
             // One backup can wait behind another. More would let the operator of one VM hold up the backups of all VMs.
-            let mut same = self.open_jobs().filter(|(_, job)| job.vm == Some(vm) && job.kind == kind);
+            let is_same =
+                |other: &JobKind| matches!(other, JobKind::Backup { target: to, schedule: None, .. } if to == target);
+            let mut same = self.open_jobs().filter(|(_, job)| job.vm == Some(vm) && is_same(&job.kind));
             if let Some((waiting, _)) = same.nth(1) {
                 return Err(Refusal::BackupInUse(waiting));
             }

@@ -37,7 +37,11 @@ pub enum Work {
     #[display("snapshot")]
     Snapshot { no_freeze: bool },
     #[display("backup")]
-    Backup { target: String },
+    Backup {
+        target: String,
+        #[serde(default)]
+        no_freeze: bool,
+    },
     #[display("drill")]
     Drill,
 }

@@ -16,7 +16,7 @@ impl Schedule {
     pub fn good_copies(&self, vm: VmId, state: &PoolState) -> Vec<(&Made, u64)> {
         let time = |made: &Made| match (made, &self.plan.work) {
             (Made::Snapshot(id), _) => state.snapshots.get(id).filter(|one| one.is_complete()).map(|one| one.unix_ms),
-            (Made::Backup(id), Work::Backup { target }) => {
+            (Made::Backup(id), Work::Backup { target, .. }) => {
                 state.backups.get(id).filter(|one| one.is_good() && one.target == *target).map(|one| one.unix_ms)
             }
             (Made::Backup(_), _) => None,

@@ -44,7 +44,9 @@ impl Bench {
             return self.look(unix_ms);
         }
         let kind = match schedule.plan.work {
-            Work::Backup { target } => JobKind::Backup { target, schedule: Some("hourly".to_owned()) },
+            Work::Backup { target, no_freeze } => {
+                JobKind::Backup { target, schedule: Some("hourly".to_owned()), no_freeze }
+            }
             _ => JobKind::Snapshot {
                 name: snapshot_name("hourly", unix_ms, &TimeZone::UTC),
                 host: None,
@@ -135,7 +137,7 @@ fn a_drill_that_has_taken_vms_over_is_not_repeated_within_minutes() {
 
 #[test]
 fn a_smaller_retention_waits_for_the_next_run_and_a_new_schedule_inherits_nothing() {
-    for work in [SNAPSHOTS, Work::Backup { target: "nas".to_owned() }] {
+    for work in [SNAPSHOTS, Work::Backup { target: "nas".to_owned(), no_freeze: false }] {
         let mut bench = Bench::new(plan(work.clone(), 5));
         let old = [0, 1].map(|hour| bench.run(START_MS + hour * HOUR_MS, true));
         bench.0.must(command(ScheduleChange::Set { plan: plan(work.clone(), 1) }));
@@ -194,7 +196,7 @@ proptest! {
         backups in any::<bool>(),
         runs in prop::collection::vec((0..3_u64, any::<bool>()), 1..12),
     ) {
-        let work = if backups { Work::Backup { target: "nas".to_owned() } } else { SNAPSHOTS };
+        let work = if backups { Work::Backup { target: "nas".to_owned(), no_freeze: false } } else { SNAPSHOTS };
         let (mut bench, mut good) = (Bench::new(plan(work, 2)), Vec::new());
         for (hour, (year, is_good)) in (0_u64..).zip(runs) {
             let now = START_MS - YEAR_MS + year * YEAR_MS + hour * HOUR_MS;

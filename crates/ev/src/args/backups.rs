@@ -19,6 +19,9 @@ pub enum BackupCommand {
         /// The target, if the pool has several
         #[arg(long, value_name = "TARGET")]
         to: Option<String>,
+        /// Do not freeze the guest's file systems. The backup is then like the disks after a power cut
+        #[arg(long)]
+        no_freeze: bool,
         #[command(flatten)]
         wait: Wait,
     },

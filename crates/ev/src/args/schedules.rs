@@ -85,7 +85,7 @@ pub struct ScheduleArgs {
     /// Keep one copy for each of N months
     #[arg(long, value_name = "N")]
     pub keep_monthly: Option<u16>,
-    /// Take snapshots without freezing the guest's file systems
+    /// Take snapshots or backups without freezing the guest's file systems
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     pub no_freeze: Option<bool>,
 }

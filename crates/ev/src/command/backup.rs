@@ -37,8 +37,8 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
         BackupCommand::Files { backup, paths, into, file_system } => {
             return files(client, format, backup, BackupFiles { paths, file_system }, &into).await;
         }
-        BackupCommand::Make { vm, to, wait } => {
-            (client.ask(MakeBackup { vm, how: BackupMake { target: to } }).await?, wait)
+        BackupCommand::Make { vm, to, no_freeze, wait } => {
+            (client.ask(MakeBackup { vm, how: BackupMake { target: to, no_freeze } }).await?, wait)
         }
         BackupCommand::Restore { backup: id, over: true, wait, .. } => (client.ask(RevertToBackup { id }).await?, wait),
         BackupCommand::Restore { backup: id, name, host, wait, .. } => {

@@ -82,7 +82,9 @@ async fn begin(call: &Call, name: &str, schedule: &Schedule, vm: VmId) -> Result
             snapshots::scheduled::check(call, vm, &name).await?;
             JobKind::Snapshot { name, host: None, force: false, no_freeze: *no_freeze }
         }
-        Work::Backup { target } => JobKind::Backup { target: target.clone(), schedule: Some(name.to_owned()) },
+        Work::Backup { target, no_freeze } => {
+            JobKind::Backup { target: target.clone(), schedule: Some(name.to_owned()), no_freeze: *no_freeze }
+        }
         Work::Drill => {
             let job = drill::begin_scheduled(call, plan.vms(&state)).await?;
             let run = Run { job: Some(job), ..was.clone() };

@@ -82,7 +82,7 @@ pub async fn begin(call: &Call, vm: &str, how: BackupMake) -> Result<Done, ApiEr
         }
     };
     state.check_new_backup(&target).map_err(refused)?;
-    let job = jobs::begin(call, vm, JobKind::Backup { target, schedule: None }, None).await?;
+    let job = jobs::begin(call, vm, JobKind::Backup { target, schedule: None, no_freeze: how.no_freeze }, None).await?;
     Ok(Done { notes: Vec::new(), job })
 }
 
@@ -110,8 +110,9 @@ pub fn carry_out<'a>(
         let Some(job) = job else { return Ok(None) };
         orders::wait_for_turn(call, job).await?;
         let text = match (kind, vm) {
-            (JobKind::Backup { target, schedule }, Some(vm)) => {
-                Box::pin(make::carry_out(call, job, vm, target, schedule.as_deref())).await
+            (JobKind::Backup { target, schedule, no_freeze }, Some(vm)) => {
+                let asked = make::Asked { job, vm, target, schedule: schedule.as_deref(), no_freeze: *no_freeze };
+                Box::pin(make::carry_out(call, asked)).await
             }
             (JobKind::BackupWork { target, work }, _) => match work {
                 BackupWork::Verify { percent } => tidy::verify(call, job, target, *percent).await,

@@ -65,7 +65,7 @@ fn what(state: &PoolState, plan: &Plan) -> String {
         Scope::Vm(id) => state.vms.get(id).map_or("a deleted VM", |vm| vm.name.as_str()).to_owned(),
     };
     match &plan.work {
-        Work::Backup { target } => format!("backup of {vms} to {target}"),
+        Work::Backup { target, .. } => format!("backup of {vms} to {target}"),
         work => format!("{work} of {vms}"),
     }
 }

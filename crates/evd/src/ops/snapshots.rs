@@ -155,8 +155,8 @@ pub async fn clone(call: &Call, id: &str, how: SnapshotClone) -> Result<Done, Ap
 ///
 /// # Errors
 /// No host has completed a copy.
-pub async fn take_for_backup(call: &Call, vm: VmId, name: &str) -> Result<SnapshotId, ApiError> {
-    let state = call.state();
+pub async fn take_for_backup(call: &Call, vm: VmId, name: &str, no_freeze: bool) -> Result<SnapshotId, ApiError> {
+    let (state, wanted) = (call.state(), Wanted { no_freeze, ..Wanted::default() });
     let is_usable = |known: &Snapshot| {
         let is_there = known.hosts.union(&known.unfinished).any(|host| call.member.is_online(*host));
         known.standing == SnapshotStanding::Taken && is_there
@@ -168,9 +168,9 @@ pub async fn take_for_backup(call: &Call, vm: VmId, name: &str) -> Result<Snapsh
         if known.reverting.is_some() {
             return Err(refusals::of_state(&Refusal::Reverting(known.name.clone())));
         }
-        let plan = take::planned(&call.member, &state, known, Wanted::default())?;
+        let plan = take::planned(&call.member, &state, known, wanted)?;
         room::check(call, &state, known, &plan, NewCopiesFor::Snapshot).await?;
-        take::take_now(call, vm, (name, SnapshotPurpose::Backup), Wanted::default(), None).await?
+        take::take_now(call, vm, (name, SnapshotPurpose::Backup), wanted, None).await?
     };
     completed(call, vm, name, "the snapshot").await.map(|()| id)
 }

@@ -21,7 +21,7 @@ fn chores(state: &PoolState, unix_ms: u64) -> Vec<Command> {
 }
 
 fn begin(state: &mut PoolState) -> u64 {
-    let kind = JobKind::Backup { target: "nas".to_owned(), schedule: None };
+    let kind = JobKind::Backup { target: "nas".to_owned(), schedule: None, no_freeze: false };
     let Outcome::Job(job) = state.run(Command::Job { vm: vm_id(1), kind, begin: None }) else { panic!("no job") };
     job
 }
@@ -49,7 +49,7 @@ fn backups_queue_and_the_later_one_is_the_base_although_the_clock_went_back() {
     add_backup(&mut state, 1, "nas", 0, None);
     let (first, second) = (begin(&mut state), begin(&mut state));
     assert_eq!([first, second].map(|job| state.backup_job_before(job)), [None, Some(first)]);
-    let third = JobKind::Backup { target: "nas".to_owned(), schedule: None };
+    let third = JobKind::Backup { target: "nas".to_owned(), schedule: None, no_freeze: true };
     state.must_refuse(Command::Job { vm: vm_id(1), kind: third, begin: None });
     let old = finish(&mut state, first, 9_000);
     finish(&mut state, second, 5);

@@ -1,14 +1,17 @@
 //! Makes a backup: both hosts take a snapshot, and the standby host sends its copy to the target.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
-use ev_backup::order::Answer;
-use ev_core::ids::VmId;
-use ev_core::pool::{Backup, BackupChange, BackupId, BackupRun, Snapshot, backup_snapshot_name};
+use ev_backup::order::{Answer, Work};
+use ev_core::ids::{HostId, VmId};
+use ev_core::pool::{Backup, BackupAccess, BackupChange, BackupId, BackupRun, Snapshot, backup_snapshot_name};
 use ev_core::size::DiskSize;
+use ev_core::vm::Vm;
+use uuid::Uuid;
 
-use super::orders::{follow, scope_of, unexpected};
+use super::orders::{Fault, follow, scope_of, unexpected};
 use super::{change, refused};
 use crate::between_hosts::{BackedUpVm, BackupTask};
 use crate::errors::refuse;
@@ -19,14 +22,18 @@ use crate::ops::{Call, resolve, snapshots};
 const ATTEMPTS_MAX: u32 = 12;
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(5);
 
-pub async fn carry_out(
-    call: &Call,
-    job: u64,
-    vm: VmId,
-    target: &str,
-    schedule: Option<&str>,
-) -> Result<String, ApiError> {
-    let mut attempts = 0;
+/// The job of one backup.
+#[derive(Clone, Copy)]
+pub struct Asked<'a> {
+    pub job: u64,
+    pub vm: VmId,
+    pub target: &'a str,
+    pub schedule: Option<&'a str>,
+    pub no_freeze: bool,
+}
+
+pub async fn carry_out(call: &Call, asked: Asked<'_>) -> Result<String, ApiError> {
+    let (Asked { job, vm, .. }, mut attempts) = (asked, 0);
     let error = loop {
         let state = call.state();
         let made = state.backups.iter().find_map(|(id, backup)| Some((id, backup.run.filter(|run| run.job == job)?)));
@@ -34,7 +41,7 @@ pub async fn carry_out(
             return Ok(summary(id, run));
         }
         attempts += 1;
-        match Box::pin(attempt(call, job, vm, target, schedule)).await {
+        match Box::pin(attempt(call, asked)).await {
             Ok(Ok(text)) => return Ok(text),
             Err(error) if attempts < ATTEMPTS_MAX && snapshots::may_pass(error.error) => {
                 tracing::info!(job, why = %error.message, "a backup was interrupted; will retry");
@@ -54,26 +61,33 @@ fn summary(id: &BackupId, run: BackupRun) -> String {
     format!("backup {} is complete: {} read, {} sent", id.short(), DiskSize(run.read_bytes), DiskSize(run.sent_bytes))
 }
 
+/// The host that does the work: the standby, if it answers.
+fn worker(call: &Call, vm: &Vm, hosts: &BTreeSet<HostId>) -> Option<HostId> {
+    let online = hosts.iter().copied().filter(|host| call.member.is_online(*host));
+    online.min_by_key(|host| vm.authority.active == Some(*host))
+}
+
+/// A schedule repeats a failed run many times, and each snapshot would freeze the guest. So a repetition tries the target first.
+async fn lasting_fault(call: &Call, Asked { vm, schedule, .. }: Asked<'_>, access: &BackupAccess) -> Option<Fault> {
+    let state = call.state();
+    state.schedules.get(schedule?)?.run(vm).failure?;
+    let vm = state.vms.get(&vm)?;
+    let (host, open) = (worker(call, vm, &vm.hosts)?, BackupTask::Plain(Work::Open { create: false }));
+    follow(call, host, Uuid::new_v4(), access, open).await.err().filter(|fault| fault.failure.is_some())
+}
+
 /// The outer error is a fault in the pool. The inner error is a fault of the target.
-async fn attempt(
-    call: &Call,
-    job: u64,
-    vm: VmId,
-    target: &str,
-    schedule: Option<&str>,
-) -> Result<Result<String, ApiError>, ApiError> {
+async fn attempt(call: &Call, asked: Asked<'_>) -> Result<Result<String, ApiError>, ApiError> {
+    let Asked { job, vm, target, schedule, no_freeze } = asked;
     let before = call.state().backup_target(target).map_err(refused)?.clone();
-    let snapshot = snapshots::take_for_backup(call, vm, &backup_snapshot_name(job)).await?;
+    if let Some(fault) = Box::pin(lasting_fault(call, asked, &before.access)).await {
+        return Ok(Err(fault.into()));
+    }
+    let snapshot = snapshots::take_for_backup(call, vm, &backup_snapshot_name(job), no_freeze).await?;
     let state = call.state();
     let (vm, (_, taken)) = (resolve::vm_by_id(&state, vm)?, resolve::snapshot(&state, &snapshot.to_string())?);
     let base = state.backup_base(target, vm.id).cloned();
-    let host = taken
-        .hosts
-        .iter()
-        .copied()
-        .filter(|host| call.member.is_online(*host))
-        .min_by_key(|host| vm.authority.active == Some(*host));
-    let Some(host) = host else {
+    let Some(host) = worker(call, vm, &taken.hosts) else {
         return refuse(ErrorCode::Unreachable, "no host with the snapshot answers", "see ev host-list");
     };
     let mut config = taken.config.as_ref().clone();

@@ -49,18 +49,21 @@ fn work(state: &PoolState, old: Option<&Work>, how: &ScheduleSettings) -> Result
         (_, Some(old)) => return Err(wrong(format!("this schedule makes {old}s: add another one for other work"))),
         (Some("snapshot"), None) => Work::Snapshot { no_freeze: false },
         (Some("backup"), None) => {
-            Work::Backup { target: how.target.clone().ok_or_else(|| wrong("backups need a target: add --to TARGET"))? }
+            let target = how.target.clone().ok_or_else(|| wrong("backups need a target: add --to TARGET"))?;
+            Work::Backup { target, no_freeze: false }
         }
         (Some("drill"), None) => Work::Drill,
         (_, None) => return Err(wrong("the work of a schedule must be snapshot, backup or drill")),
     };
     if let Some(asked) = &how.target {
-        let Work::Backup { target } = &mut work else { return Err(wrong("only backups have a target")) };
+        let Work::Backup { target, .. } = &mut work else { return Err(wrong("only backups have a target")) };
         *target = asked.trim().to_owned();
         state.backup_target(target).map_err(|refusal| refusals::of_state(&refusal))?;
     }
     if let Some(asked) = how.no_freeze {
-        let Work::Snapshot { no_freeze } = &mut work else { return Err(wrong("--no-freeze is only for snapshots")) };
+        let (Work::Snapshot { no_freeze } | Work::Backup { no_freeze, .. }) = &mut work else {
+            return Err(wrong("--no-freeze is only for snapshots and backups"));
+        };
         *no_freeze = asked;
     }
     Ok(work)
@@ -117,8 +120,11 @@ pub fn of_plan(state: &PoolState, Plan { work, scope, timing, keep }: &Plan) -> 
     let count = |count: u16| (*work != Work::Drill).then_some(count);
     ScheduleSettings {
         work: Some(work.to_string()),
-        target: if let Work::Backup { target } = work { Some(target.clone()) } else { None },
-        no_freeze: if let Work::Snapshot { no_freeze } = work { Some(*no_freeze) } else { None },
+        target: if let Work::Backup { target, .. } = work { Some(target.clone()) } else { None },
+        no_freeze: match work {
+            Work::Snapshot { no_freeze } | Work::Backup { no_freeze, .. } => Some(*no_freeze),
+            Work::Drill => None,
+        },
         vm: if let Scope::Vm(id) = scope { state.vms.get(id).map(|vm| vm.name.clone()) } else { None },
         label: if let Scope::Label(label) = scope { Some(label.clone()) } else { None },
         all: Some(*scope == Scope::Pool),
