@@ -233,11 +233,22 @@ pub fn read_secret(path: &Path) -> Result<String, String> {
     let read = if path == Path::new("-") {
         std::io::stdin().lock().read_line(&mut text).map(drop)
     } else {
-        std::fs::read_to_string(path).map(|all| text = all)
+        read_text(path).map(|all| text = all)
     };
     read.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     // Editors on Windows can begin a file with a byte order mark.
     Ok(text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().trim().to_owned())
+}
+
+/// Reads a file in UTF-8, or in UTF-16 with a byte order mark, as Windows PowerShell writes it.
+///
+/// # Errors
+/// The file can't be read, or has another encoding.
+pub fn read_text(path: &Path) -> std::io::Result<String> {
+    match encoding_rs::UTF_8.decode(&std::fs::read(path)?) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(std::io::Error::other("it is no text in UTF-8 or UTF-16")),
+    }
 }
 
 /// Whether both lead to the same person or program, if perhaps in different ways.

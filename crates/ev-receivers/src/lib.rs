@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
-pub use describe::{Described, how, is_same_receiver, read_secret};
+pub use describe::{Described, how, is_same_receiver, read_secret, read_text};
 use ev_core::pool::ChatFormat;
 
 #[derive(Debug, Subcommand)]

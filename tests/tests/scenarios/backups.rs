@@ -138,6 +138,15 @@ fn each_backup_restores_although_the_working_host_or_the_pool_master_died() {
     }
 }
 
+/// Writes the key in capitals and in groups, and saves it as Windows PowerShell does.
+fn retype_from_paper(key: &Path) {
+    let digits: Vec<char> =
+        std::fs::read_to_string(key).expect("the key").chars().filter(char::is_ascii_hexdigit).collect();
+    let groups: Vec<String> = digits.chunks(4).map(String::from_iter).collect();
+    let typed = format!("\u{feff}{}\r\n", groups.join("-").to_uppercase());
+    std::fs::write(key, typed.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>()).expect("it is written");
+}
+
 /// Backs a VM up, destroys all machines, and starts the VM in a new pool.
 fn after_fire(old: TestLab, vm: &str) -> TestLab {
     let folder = tempfile::tempdir_in("/var/tmp").expect("a folder");
@@ -149,7 +158,9 @@ fn after_fire(old: TestLab, vm: &str) -> TestLab {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);
     let [nas, key] = ["nas", "key"].map(|name| folder.path().join(name));
+    retype_from_paper(&key);
     pool.ok("h1", &["backup-target-add", "nas", text(&nas), "--key-file", text(&key)]);
+    pool.ok("h1", &["backup-key-confirm", "nas", "--key-file", text(&key)]);
     for _ in 0..2 {
         pool.ok("h1", &["backup-restore-all", "nas", "--wait"]);
     }

@@ -70,7 +70,7 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
 fn read(file: Option<PathBuf>) -> Result<Option<String>, Failure> {
     let Some(file) = file else { return Ok(None) };
     let text =
-        if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { std::fs::read_to_string(&file) };
+        if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { ev_receivers::read_text(&file) };
     text.map(Some).map_err(|error| {
         Failure::local(format!("cannot read {}: {error}", file.display())).hint("name a text file in UTF-8")
     })

@@ -22,6 +22,8 @@ use crate::pool::secrets::{hash, secret};
 
 /// A longer location, key or certificate is refused.
 const TEXT_BYTES_MAX: usize = 16 << 10;
+/// The length of a recovery key that Evenkeel has made.
+const KEY_DIGITS: usize = 32;
 
 pub fn list(call: &Call) -> Vec<BackupTargetView> {
     let view = |(name, target): (&String, &BackupTarget)| BackupTargetView {
@@ -44,6 +46,13 @@ fn plain(text: &str) -> Result<String, ApiError> {
     Ok(if text.contains('\n') { text + "\n" } else { text })
 }
 
+/// The key as Evenkeel printed it, if a person has copied it in capitals or in groups.
+fn as_printed(key: &str) -> Option<String> {
+    let digits = key.replace(|letter: char| letter.is_whitespace() || letter == '-', "").to_ascii_lowercase();
+    (digits != key && digits.len() == KEY_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
+        .then_some(digits)
+}
+
 /// The messages do not repeat the location, because it may have a password in it.
 fn check_location(location: &str) -> Result<(), ApiError> {
     let server = ["sftp:", "s3:", "rest:"].into_iter().find_map(|kind| location.strip_prefix(kind));
@@ -59,20 +68,25 @@ fn check_location(location: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn changed(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
+async fn changed(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
     let text = |given: Option<String>| given.as_deref().map(plain).transpose();
     let sealed = |given: Option<String>| text(given)?.map(|text| seal(call, &text)).transpose();
     let location = text(how.location)?.unwrap_or_else(|| old.location.clone());
     check_location(&location)?;
     // Another server must not get the old one's password.
     let kept = old.secret.filter(|_| location == old.location);
-    Ok(BackupAccess {
+    let printed = text(how.key.clone())?.as_deref().and_then(as_printed);
+    let typed = BackupAccess {
         location,
         key: sealed(how.key)?.unwrap_or(old.key),
         user: text(how.user)?.or(old.user),
         secret: sealed(how.secret)?.or(kept),
         trust: text(how.trust)?.or(old.trust),
-    })
+    };
+    let Some(key) = printed else { return Ok(typed) };
+    // A repository that a person has made can have a password that only looks like such a copy.
+    let printed = BackupAccess { key: seal(call, &key)?, ..typed.clone() };
+    Ok(if open(call, call.member.host, &printed, false).await.is_ok() { printed } else { typed })
 }
 
 async fn open(call: &Call, host: HostId, access: &BackupAccess, create: bool) -> Result<String, ApiError> {
@@ -102,7 +116,7 @@ pub async fn add(call: &Call, name: &str, how: BackupTargetSet) -> Result<Backup
     call.state().check_new_backup_target(name).map_err(refused)?;
     let (is_new, key) = (how.key.is_none(), secret());
     let empty = BackupAccess { location: String::new(), key: seal(call, &key)?, user: None, secret: None, trust: None };
-    let access = changed(call, empty, how)?;
+    let access = changed(call, empty, how).await?;
     let repository = open(call, call.member.host, &access, is_new).await?;
     let unfinished = |mut error: ApiError| {
         if is_new {
@@ -123,14 +137,15 @@ pub async fn add(call: &Call, name: &str, how: BackupTargetSet) -> Result<Backup
 
 pub async fn set(call: &Call, name: &str, how: BackupTargetSet) -> Result<Done, ApiError> {
     let old = call.state().backup_target(name).map_err(refused)?.clone();
-    let access = changed(call, old.access, how)?;
+    let access = changed(call, old.access, how).await?;
     let notes = check_hosts(call, &access, &old.repository).await?;
     change(call, name, BackupChange::Set { access }).await.map(|_| Done::noting(notes))
 }
 
 pub async fn confirm(call: &Call, name: &str, copy: RecoveryKey) -> Result<Done, ApiError> {
     let key = opened(&call.app, &orders::access(call, name)?.key).map_err(|why| internal("reading the key", &why))?;
-    if hash(&key) != hash(&plain(&copy.key)?) {
+    let typed = plain(&copy.key)?;
+    if ![as_printed(&typed), Some(typed)].iter().flatten().any(|copy| hash(copy) == hash(&key)) {
         let hint = "check your copy. If the key is lost, add a new target and back up there";
         return refuse(ErrorCode::Invalid, format!("this is not the recovery key of {name}"), hint);
     }
