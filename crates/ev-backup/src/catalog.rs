@@ -62,6 +62,11 @@ impl Catalog {
         self.0.iter().filter(move |snapshot| snapshot.value(name).is_some()).map(|snapshot| snapshot.id.as_str())
     }
 
+    /// Whether a check has left its note about damage that it could not repair.
+    pub fn has_damage(&self) -> bool {
+        self.tagged(DAMAGE).next().is_some()
+    }
+
     /// The complete backups, the oldest first.
     pub fn backups(&self) -> Vec<Listed> {
         let mut disks: BTreeSet<_> = self.tagged(DISKS).collect();

@@ -9,6 +9,7 @@ mod locks;
 mod manifest;
 mod restic;
 mod restore;
+mod retention;
 mod store;
 mod target;
 mod upkeep;
@@ -51,8 +52,8 @@ fn work(order: Order) -> Result<Answer> {
     let restic = Restic::new(&order.target, &order.cache)?;
     match order.work {
         Work::Open { create } => open(&restic, create),
-        Work::Store { vm, unix_ms, summary, description, files, base, .. } => {
-            store::run(&restic, &store::Request { vm, unix_ms, summary, description, files }, base.as_ref())
+        Work::Store { vm, unix_ms, summary, description, files, base, has_damage } => {
+            store::run(&restic, &store::Request { vm, unix_ms, summary, description, files, has_damage }, base.as_ref())
         }
         Work::List => Ok(Answer::Listed(Catalog::read(&restic)?.backups())),
         Work::Describe { id } => Ok(Manifest::load(&restic, &id)?.describe()),

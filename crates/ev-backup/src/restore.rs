@@ -104,9 +104,7 @@ fn read(
             let Some(number) = number_of(&entry.path_bytes()).filter(|number| missing.remove(number)) else { continue };
             data.clear();
             entry.take(PART_BYTES).read_to_end(&mut data).context(&action)?;
-            if hash(&data) != stored.parts[&number].blake3 {
-                return fail(Cause::Damaged, format!("part {number} of {name} in the backup has the wrong content"));
-            }
+            check_part(name, stored, number, &data)?;
             take(stored.range(number).start, &data)?;
             watchdog::advance(length(&data));
         }
@@ -114,6 +112,13 @@ fn read(
     };
     restic.run(command, unpack).0?;
     missing.first().map_or(Ok(()), |number| fail(Cause::Damaged, format!("the backup lacks part {number} of {name}")))
+}
+
+pub fn check_part(name: &str, stored: &Stored, number: u64, data: &[u8]) -> Result<()> {
+    if hash(data) == stored.parts[&number].blake3 {
+        return Ok(());
+    }
+    fail(Cause::Damaged, format!("part {number} of {name} in the backup has the wrong content"))
 }
 
 fn number_of(path: &[u8]) -> Option<u64> {

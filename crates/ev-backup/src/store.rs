@@ -17,7 +17,7 @@ use crate::failure::{Context, Result, fail};
 use crate::manifest::{self, Manifest, Part, Stored, hash, length};
 use crate::restic::Restic;
 use crate::view::{RESERVED, View, index};
-use crate::{changes, locks, restore, watchdog};
+use crate::{changes, locks, restore, upkeep, watchdog};
 
 /// The parts that stay in memory. restic reads two at a time. A part that was dropped too early is read again.
 const PARTS_HELD: usize = 6;
@@ -28,6 +28,8 @@ pub struct Request {
     pub summary: String,
     pub description: String,
     pub files: BTreeMap<String, PathBuf>,
+    /// The pool knows of damage in the target.
+    pub has_damage: bool,
 }
 
 /// The last line of `restic backup --json`.
@@ -50,6 +52,19 @@ pub struct Source {
 }
 
 pub fn run(restic: &Restic, request: &Request, base: Option<&Base>) -> Result<Answer> {
+    match attempt(restic, request, base) {
+        // restic sends no data that its index lists. Only a check takes damaged data out of the index.
+        Err(Failure { cause: Cause::Damaged, text }) if request.has_damage && !Catalog::read(restic)?.has_damage() => {
+            eprintln!("checking the target, because the new backup needs damaged data: {text}");
+            // It fails because of the damage. The next attempt shows whether it has helped.
+            let _ = upkeep::verify(restic, 100);
+            attempt(restic, request, None)
+        }
+        outcome => outcome,
+    }
+}
+
+fn attempt(restic: &Restic, request: &Request, base: Option<&Base>) -> Result<Answer> {
     if let Some(base) = base {
         let incremental = Manifest::load(restic, &base.id).and_then(|old| {
             let mut source = Source::open(request, old.stamp.wrapping_add(1))?;
@@ -86,10 +101,12 @@ fn store(restic: &Restic, request: &Request, source: Source, parent: &str) -> Re
     let [id] = found[..] else {
         return fail(Cause::Damaged, "the target does not list the backup that it has received");
     };
-    if catalog.tagged(catalog::DAMAGE).next().is_some() {
+    if catalog.has_damage() {
         restore::read_back(restic, id, &source.manifest).or_else(|Failure { cause, text }| {
             fail(cause, format!("the target has damage that could not be repaired. Use a new target: {text}"))
         })?;
+    } else if request.has_damage {
+        restore::read_back(restic, id, &source.manifest)?;
     }
     let number = catalog.next_number(&request.vm);
     let sent_bytes = disks.data_added + seal(restic, request, (id, number), &source.manifest)?.data_added;

@@ -8,9 +8,8 @@ use ev_backup::order::{Cause, Failure};
 
 use crate::catalog::{self, Catalog, tag};
 use crate::failure::{Context, Result, fail};
-use crate::manifest::{self, Manifest};
 use crate::restic::Restic;
-use crate::{locks, restore, store, watchdog};
+use crate::{locks, retention, store, watchdog};
 
 /// Disks that have had no seal for this time will never get one, and are deleted.
 const ABANDONED_S: i64 = 12 * 3600;
@@ -55,27 +54,14 @@ pub fn forget(restic: &Restic, ids: &[String], kept: &[String]) -> Result<()> {
 }
 
 fn require_whole(restic: &Restic, catalog: &Catalog, ids: &[String], kept: &[String]) -> Result<()> {
-    let listed = catalog.backups();
-    if let Some(id) = kept.iter().find(|id| !listed.iter().any(|backup| backup.id == **id)) {
-        return fail(Cause::Damaged, format!("the target has lost backup {id}"));
-    }
     let outcome = check(restic, 0).0;
-    let has_damage = is_damaged(&outcome) || catalog.tagged(catalog::DAMAGE).next().is_some();
+    let has_damage = is_damaged(&outcome) || catalog.has_damage();
     if !has_damage {
         outcome?;
     }
-    // The check has read no data. That is too little for a backup that becomes the only one of its VM.
-    let becomes_only = |id: &String| {
-        let vm = listed.iter().find(|backup| backup.id == *id).map(|backup| &backup.vm);
-        let mut others = listed.iter().filter(|backup| Some(&backup.vm) == vm && backup.id != *id).peekable();
-        others.peek().is_some() && others.all(|backup| ids.contains(&backup.id))
-    };
     // The damage may be only in other backups, and it must be possible to delete those.
-    kept.iter().filter(|id| has_damage || becomes_only(id)).try_for_each(|id| {
-        let seal = tag(catalog::SEALS, id);
-        let manifest: Manifest = restic.json(&["dump", "--no-cache", &seal, "latest", manifest::NAME])?;
-        restore::read_back(restic, id, &manifest)
-    })
+    let listed = catalog.backups();
+    kept.iter().try_for_each(|id| retention::prove(restic, &listed, id, ids, has_damage))
 }
 
 /// Takes no lock, so that backups continue. Also returns the packs whose content is not the one that their name is the hash of.
@@ -155,7 +141,7 @@ fn set_aside(restic: &Restic, pack: &str) -> Result<()> {
 
 /// Makes all hosts read their new backups back.
 fn note_damage(restic: &Restic, why: &Failure) -> Result<()> {
-    if Catalog::read(restic)?.tagged(catalog::DAMAGE).next().is_some() {
+    if Catalog::read(restic)?.has_damage() {
         return Ok(());
     }
     let folder = restic.folder("damage")?;
