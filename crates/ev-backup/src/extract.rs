@@ -31,6 +31,7 @@ pub struct Request {
     pub paths: Vec<String>,
     pub scratch: PathBuf,
     pub uid: u32,
+    pub has_kvm: bool,
     pub into: PathBuf,
 }
 
@@ -90,6 +91,7 @@ fn prepare(request: &Request, folder: &Path) -> io::Result<Command> {
     command.args((0..request.disks.len()).map(|place| format!("--add={INSIDE}/{place}")));
     command.arg(request.file_system.as_ref().map_or("--inspector".to_owned(), |device| format!("--mount={device}")));
     command.envs(["HOME", "TMPDIR", "XDG_RUNTIME_DIR"].map(|name| (name, &home))).env("LIBGUESTFS_BACKEND", "direct");
+    command.envs((!request.has_kvm).then_some(("LIBGUESTFS_BACKEND_SETTINGS", "force_tcg")));
     command.current_dir(INSIDE).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     Ok(command)
 }

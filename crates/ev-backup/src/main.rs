@@ -58,8 +58,8 @@ fn work(order: Order) -> Result<Answer> {
         Work::List => Ok(Answer::Listed(Catalog::read(&restic)?.backups())),
         Work::Describe { id } => Ok(Manifest::load(&restic, &id)?.describe()),
         Work::Restore { id, files } => Ok(restore::run(&restic, &id, &files)?.describe()),
-        Work::Extract { id, disks, file_system, paths, scratch, uid, into } => {
-            let request = extract::Request { id, disks, file_system, paths, scratch, uid, into };
+        Work::Extract { id, disks, file_system, paths, scratch, uid, has_kvm, into } => {
+            let request = extract::Request { id, disks, file_system, paths, scratch, uid, has_kvm, into };
             extract::run(&restic, &request).map(|()| Answer::Nothing)
         }
         Work::Forget { ids, kept } => upkeep::forget(&restic, &ids, &kept).map(|()| Answer::Nothing),

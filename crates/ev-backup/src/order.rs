@@ -73,6 +73,8 @@ pub enum Work {
         scratch: PathBuf,
         /// The unprivileged user that reads the guest's file systems.
         uid: u32,
+        /// Whether this host's KVM runs guests. guestfish would use a KVM that only exists, and hang.
+        has_kvm: bool,
         into: PathBuf,
     },
     /// Deletes backups. It deletes nothing unless all of `kept` are there with all their data. Answer: `Nothing`.

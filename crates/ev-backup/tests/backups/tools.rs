@@ -122,6 +122,7 @@ fn files_and_folders_of_a_guest_are_extracted() {
                 paths: paths.iter().map(|path| (*path).to_owned()).collect(),
                 scratch: path("scratch"),
                 uid: 61_234,
+                has_kvm: false,
                 into: path("files.tar"),
             })
         };

@@ -15,6 +15,7 @@ use ev_core::pool::{BackupAccess, BackupId};
 use ev_core::size::DiskSize;
 use ev_core::vm::{Boot, LibraryFile, VmConfig};
 use ev_storage::durable;
+use ev_vm::Accelerator;
 
 use super::orders::scope_of;
 use crate::app::App;
@@ -88,7 +89,9 @@ impl Worker {
                 let (scratch, into, uid) = (folder.join("scratch"), folder.join(TAR), self.app.users.of_images());
                 let vm = self.prepare(&id, &scratch).await?;
                 let disks = vm.config.disks.iter().map(|disk| disk_name(disk.place)).collect();
-                let work = Work::Extract { id: id.0, disks, file_system, paths, scratch: scratch.clone(), uid, into };
+                let has_kvm = matches!(self.app.qemu_facts().await, Ok((_, Accelerator::Kvm)));
+                let work =
+                    Work::Extract { id: id.0, disks, file_system, paths, scratch: scratch.clone(), uid, has_kvm, into };
                 let answer = self.run_with_room(work, &folder).await?;
                 blocking(move || durable::remove_all(&scratch)).await.map(|()| answer)
             }
