@@ -17,6 +17,7 @@
 
 mod delay;
 mod last;
+mod passing;
 
 use std::fmt;
 use std::os::fd::OwnedFd;
@@ -34,6 +35,7 @@ use last::Last;
 pub(crate) use last::is_tcp;
 
 pub use delay::{AddedDelay, DELAYS_MAX};
+pub use passing::{Direction, Passing};
 
 /// Number of an epoch, over all sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +68,7 @@ pub struct Waiting {
 }
 
 /// See [`OutputHold::watch`].
-pub type OnFrame = Box<dyn Fn() + Send>;
+pub type OnFrame = Box<dyn Fn(Passing) + Send>;
 type OnWaiting = Box<dyn Fn(Epoch) + Send + Sync>;
 
 /// Holds back the frames of one guest. The Availability Manager says which epochs the standby has, and the pump of each
@@ -252,21 +254,23 @@ impl OutputHold {
         self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).take_through(Turn::FREE)
     }
 
-    /// Sets or removes a callback that a pump's thread calls after each frame that did not wait. It must not block.
+    /// Sets or removes a callback that a pump's thread calls for each frame of the guest that did not wait, and for each frame to the guest.
+    /// It must not block.
     pub fn watch(&self, callback: Option<OnFrame>) {
         self.is_watched.store(callback.is_some(), Ordering::Relaxed);
         *self.on_frame.lock().unwrap_or_else(PoisonError::into_inner) = callback;
     }
 
-    pub(crate) fn note_passed(&self) {
+    pub(crate) fn note_passed(&self, direction: Direction, frame: Frame<'_>) {
         if self.is_watched.load(Ordering::Relaxed)
             && let Some(callback) = &*self.on_frame.lock().unwrap_or_else(PoisonError::into_inner)
         {
-            callback();
+            callback(Passing::of(direction, frame.bytes));
         }
     }
 
     pub(crate) fn arrived(&self, frame: Frame<'_>) {
+        self.note_passed(Direction::ToGuest, frame);
         if self.notes_arrivals.load(Ordering::Relaxed) {
             self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).note(Turn::FREE, frame);
         }

@@ -30,7 +30,7 @@ pub mod trial;
 pub use announce::announce;
 pub use frame::OFFLOAD_BYTES;
 pub use gate::{FrameGate, OpenGate};
-pub use hold::{AddedDelay, OutputHold, Waiting};
+pub use hold::{AddedDelay, Direction, OutputHold, Passing, Waiting};
 pub use learned::LEARNED_MAX;
 pub use link_watch::{LinkState, LinkWatch, WatchedLink};
 pub use links::{Links, LinksError, has_address};

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crate::frame::Frame;
 use crate::gate::FrameGate;
-use crate::hold::{OutputHold, Verdict};
+use crate::hold::{Direction, OutputHold, Verdict};
 use crate::tap::Tap;
 
 use super::counters::{Shared, add, subtract};
@@ -37,7 +37,7 @@ impl Outbound {
         // If earlier frames wait, this one must wait behind them.
         if verdict != Verdict::Wait && self.held.is_empty() {
             self.obey(verdict, frame);
-            return self.hold.note_passed();
+            return self.hold.note_passed(Direction::FromGuest, frame);
         }
         self.held.push(HeldFrame { turn, since: Instant::now(), packed: frame.pack() });
         add(&self.shared.held_frames, 1);

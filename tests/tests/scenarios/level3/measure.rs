@@ -3,41 +3,42 @@
 use std::time::Duration;
 
 use ev_api::measure::Level3Cost;
-use ev_api::vm::Level3View;
 use ev_tests::{DebianGuest, Load, Pool, Postgres, Stream, System, TestLab, TinyImage, eventually};
 
 const LIMIT: Duration = Duration::from_secs(300);
-/// Level 3 is looked at once a second. The first looks are left out, because they include the synchronisation.
-const LOOKS: usize = 20;
-const LOOKS_SKIPPED: usize = 9;
+/// The speed of a shared machine can halve within a minute. So predictions and Level 3 take turns, and the median ratio counts.
+const PAIRS: usize = 5;
+/// The real delay is that of the last 1,024 frames. In this time, they replace most of those of the synchronisation.
+const REAL_TIME: Duration = Duration::from_secs(10);
 
 fn measure(system: &System<'_>, time: &str) -> Result<Level3Cost, String> {
     system.pool.try_json("h1", &["vm-candidacy", system.vm, "--measure", time]).map_err(|failure| failure.to_string())
 }
 
-fn assert_predicts(system: &System<'_>) {
+/// Returns the predicted delay and the real one, in microseconds.
+fn predict_and_protect(system: &System<'_>) -> (u64, u64) {
     system.pool.ok("h1", &["vm-protect", system.vm, "--level", "2", "--wait"]);
+    system.wait("h1", "the standby to be released", |view| view.level == 2 && view.memory.is_none());
     system.pool.wait_in_sync("h1", system.vm, LIMIT);
     let generation = system.view("h1").generation;
-    let predicted = measure(system, "15s").expect("measures");
+    let predicted = measure(system, "7s").expect("measures");
     println!("predicted: {predicted:?}");
+    assert!(predicted.frames > 0 && predicted.bytes_per_s > 0 && predicted.stood_still_permille > 0);
     assert_eq!(system.view("h1").generation, generation, "the record is unchanged");
     system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
     system.protected("h1");
-    let mut looks: Vec<Level3View> = Vec::new();
-    for _ in 0..LOOKS {
-        std::thread::sleep(Duration::from_secs(1));
-        looks.push(system.pool.vm("h1", system.vm).level3.expect("it is at Level 3"));
-    }
-    let mut looks = looks.split_off(LOOKS_SKIPPED);
-    looks.sort_by_key(|look| look.latency_median_us);
-    let real = &looks[looks.len() / 2];
-    let wait_us = real.latency_median_us.saturating_sub(real.pause_median_us + real.lag_median_us);
-    println!("real: {real:?}, which leaves a wait of {wait_us} µs");
-    println!("real delays: {:?}", looks.iter().map(|look| look.latency_median_us).collect::<Vec<_>>());
-    assert!(predicted.frames > 0 && predicted.bytes_per_s > 0 && predicted.stood_still_permille > 0);
-    let (predicted, real) = (predicted.latency_median_us, real.latency_median_us);
-    assert!(2 * predicted.max(real) <= 3 * predicted.min(real), "predicted {predicted} µs, real {real} µs");
+    std::thread::sleep(REAL_TIME);
+    let real = system.pool.vm("h1", system.vm).level3.expect("it is at Level 3");
+    println!("real: {real:?}");
+    (predicted.latency_median_us, real.latency_median_us)
+}
+
+fn assert_predicts(system: &System<'_>) {
+    let pairs = [(); PAIRS].map(|()| predict_and_protect(system));
+    let mut percents = pairs.map(|(predicted, real)| predicted * 100 / real);
+    println!("predicted and real delays: {pairs:?} µs, which is {percents:?} %");
+    percents.sort_unstable();
+    assert!((67..=150).contains(&percents[PAIRS / 2]), "{percents:?} %");
 }
 
 fn tiny<'a>(lab: &'a TestLab, parameters: &str) -> System<'a> {

@@ -3,6 +3,7 @@
 //! No frame waits, and the disks know of no epochs. The task is never aborted, and abandons no pass and no pause. So when it has
 //! ended, nothing of it reads the written pages any more, and a real session can begin.
 
+mod clients;
 mod model;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use ev_checkpoint::{MemoryStream, ShipNotice, Shipper};
 use ev_core::checkpoint::{Action, Epoch, Event};
 use ev_core::time::Instant;
-use ev_net::OutputHold;
+use ev_net::{Direction, OutputHold, Passing};
 use ev_vm::Guest;
 use ev_vm::checkpoint::{AtStop, EpochBuffer};
 use ev_wire::am::{AmAnswer, MeasureOrder, Measured};
@@ -19,6 +20,7 @@ use ev_wire::lease::boot_time;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
+use self::clients::Clients;
 use self::model::{Model, SESSION, Sample, Tally};
 use super::driver::{SOON, TICK_ON, TICK_SOON, TICK_WAITING};
 use super::pauses::{DiskPauses, empty_caches};
@@ -53,6 +55,7 @@ struct Shared {
     /// When the guest sent the frames of the present epoch.
     frames: Mutex<Sample<Instant>>,
     first_frame: Notify,
+    clients: Mutex<Clients>,
 }
 
 fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -60,6 +63,15 @@ fn locked<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Shared {
+    fn note_passing(&self, Passing { direction, connection }: Passing) {
+        if let Some(connection) = connection {
+            locked(&self.clients).note(boot_time(), direction, connection);
+        }
+        if direction == Direction::FromGuest {
+            self.note_frame();
+        }
+    }
+
     fn note_frame(&self) {
         let mut frames = locked(&self.frames);
         frames.add(boot_time());
@@ -85,7 +97,7 @@ impl Measurement {
         tracing::info!(order = ?spec.order, "measuring what Level 3 would cost");
         let shared = Arc::new(Shared { asked_at: Mutex::new(boot_time()), ..Shared::default() });
         let (of_task, of_pumps) = (Arc::clone(&shared), Arc::clone(&shared));
-        spec.hold.watch(Some(Box::new(move || of_pumps.note_frame())));
+        spec.hold.watch(Some(Box::new(move |frame| of_pumps.note_passing(frame))));
         let task = tokio::spawn(async move {
             let outcome = Box::pin(measure(&spec, &of_task)).await;
             spec.hold.watch(None);
@@ -242,7 +254,9 @@ impl<'a> Run<'a> {
         let has_frames = locked(&self.shared.frames).count > 0;
         let output_waits =
             has_frames || self.disk_bytes().saturating_sub(self.work.disk_bytes_before) >= EPOCH_DISK_BYTES;
-        self.model.tick(boot_time(), output_waits, || self.work.processors_rest());
+        let rests = self.work.processors_rest();
+        let would_rest = locked(&self.shared.clients).would_rest(boot_time(), rests);
+        self.model.tick(boot_time(), output_waits, would_rest);
         Ok(())
     }
 
@@ -255,6 +269,7 @@ impl<'a> Run<'a> {
         let (of_epoch, shared) = (Arc::clone(&frames), Arc::clone(self.shared));
         let at_stop: AtStop = Arc::new(move || {
             *locked(&of_epoch) = std::mem::take(&mut *locked(&shared.frames));
+            locked(&shared.clients).end_epoch(boot_time());
             Ok(())
         });
         let done = work::checkpoint(capture, buffer, epoch, passes, self.spec.blackout, at_stop).await;

@@ -117,13 +117,13 @@ impl Model {
         self.actions.extend(actions);
     }
 
-    pub fn tick(&mut self, now: Instant, output_waits: bool, guest_rests: impl FnOnce() -> bool) {
+    pub fn tick(&mut self, now: Instant, output_waits: bool, guest_rests: bool) {
         while let Some((_, epoch)) = self.confirmations.front().copied().filter(|(at, _)| *at <= now) {
             self.confirmations.pop_front();
             self.tell(now, Event::Confirmed { session: SESSION, epoch, echo: now });
         }
         self.tell(now, if output_waits { Event::OutputWaits } else { Event::Tick });
-        if self.engine.waits_for_rest(now) && guest_rests() {
+        if self.engine.waits_for_rest(now) && guest_rests {
             self.tell(now, Event::Rested);
         }
     }
@@ -163,7 +163,7 @@ mod tests {
         while now.since(Instant::default()) < time {
             now = now.after(MS);
             frames.add(now);
-            model.tick(now, true, || rests);
+            model.tick(now, true, rests);
             while let Some(action) = model.actions.pop_front() {
                 assert_ne!(action, Action::End);
                 if let Action::Capture { epoch } = action {
