@@ -18,27 +18,27 @@ use crate::{catalog, watchdog};
 
 /// restic's own limit for the age of a lock.
 const STALE_S: i64 = 30 * 60;
-/// A backup waits for a lock until that must have become stale. Then it fails.
-const BACKUP_PATIENCE: Duration = Duration::from_secs(35 * 60);
+/// A backup or a repair waits for a lock until that must have become stale. Then it fails.
+const PATIENCE: Duration = Duration::from_secs(35 * 60);
 const RETRY_S: u32 = 5;
 
-/// Runs a command that locks the repository. Only a backup waits for other programs.
+/// Runs a command that locks the repository. Only backups and repairs wait for other programs.
 pub fn run(restic: &Restic, folder: &Path, arguments: &[&str]) -> Result<String> {
     let start = Instant::now();
     let attempt = || share(restic).and_then(|_shared| restic.output(restic.command(folder, &[], arguments)));
     loop {
         let busy = match attempt() {
-            Err(failure) if failure.cause == Cause::Busy && start.elapsed() < BACKUP_PATIENCE => failure,
+            Err(failure) if failure.cause == Cause::Busy && start.elapsed() < PATIENCE => failure,
             outcome => return outcome,
         };
-        match (remove_stale(restic)?, arguments[0]) {
-            (true, "backup") => {}
-            (true, _) => return attempt(),
-            (false, "backup") => (0..RETRY_S).for_each(|_| {
+        match (remove_stale(restic)?, matches!(arguments[0], "backup" | "repair" | "rebuild-index")) {
+            (true, true) => {}
+            (true, false) => return attempt(),
+            (false, true) => (0..RETRY_S).for_each(|_| {
                 watchdog::beat();
                 std::thread::sleep(Duration::from_secs(1));
             }),
-            (false, _) => return Err(busy),
+            (false, false) => return Err(busy),
         }
     }
 }

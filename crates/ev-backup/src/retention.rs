@@ -5,17 +5,20 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::Duration;
 
 use ev_backup::order::{Cause, Listed};
 
 use crate::catalog::{self, tag};
 use crate::failure::{Context, Result, fail};
-use crate::manifest::{self, Manifest, PART_BYTES, PARTS_PER_FOLDER, length};
+use crate::manifest::{self, Manifest, PART_BYTES, PARTS_PER_FOLDER, hash, length};
 use crate::restic::Restic;
 use crate::{restore, watchdog};
 
 /// One call of restic restores this number of parts into memory.
 const PARTS_AT_ONCE: usize = 32;
+/// After this time, the same deletion needs a new proof.
+const PROOF_LASTS: Duration = Duration::from_secs(24 * 3600);
 
 /// The name of a file, and the number of a part in it.
 type Place<'a> = (&'a str, u64);
@@ -27,15 +30,30 @@ pub fn prove(restic: &Restic, listed: &[Listed], kept: &str, ids: &[String], has
     };
     let others = listed.iter().filter(|backup| backup.vm == *vm && backup.id != kept);
     let (deleted, staying): (Vec<&Listed>, Vec<&Listed>) = others.partition(|backup| ids.contains(&backup.id));
+    // The pool repeats a deletion that the target refuses, and must not download the same data each time.
+    let note = restic.cache.join(format!("proved-{}", hash(vm.as_bytes())));
+    let deleted_ids: Vec<&str> = deleted.iter().map(|backup| backup.id.as_str()).collect();
+    let claim = format!("{kept} {deleted_ids:?} {} {has_damage}", staying.is_empty());
+    let age = fs::metadata(&note).and_then(|found| found.modified()).ok().and_then(|time| time.elapsed().ok());
+    if age.is_some_and(|age| age < PROOF_LASTS) && fs::read_to_string(&note).is_ok_and(|noted| noted == claim) {
+        return Ok(());
+    }
+    // A backup with a little damage is still better than none, so the only one that stays must be whole.
+    read_enough(restic, kept, &deleted_ids, has_damage || (staying.is_empty() && !deleted.is_empty()))?;
+    // Without the note, the next attempt only reads again.
+    let _ = fs::write(note, claim);
+    Ok(())
+}
+
+fn read_enough(restic: &Restic, kept: &str, deleted: &[&str], reads_all: bool) -> Result<()> {
     let seal = tag(catalog::SEALS, kept);
     let manifest: Manifest = restic.json(&["dump", "--no-cache", &seal, "latest", manifest::NAME])?;
-    // A backup with a little damage is still better than none, so the only one that stays must be whole.
-    if has_damage || (staying.is_empty() && !deleted.is_empty()) {
+    if reads_all {
         return restore::read_back(restic, kept, &manifest);
     }
     let mut places = BTreeSet::new();
-    for backup in deleted {
-        places.extend(differing(&manifest, Manifest::load(restic, &backup.id).ok().as_ref()));
+    for id in deleted {
+        places.extend(differing(&manifest, Manifest::load(restic, id).ok().as_ref()));
     }
     // One stream is quicker than many calls of restic.
     if places.len() * 2 > differing(&manifest, None).len() {

@@ -103,7 +103,10 @@ pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
         // A sample finds only some of the changed packs, and a faulty link can spoil one reading of a good pack.
         let all = if changed.is_empty() || percent >= 100 { changed } else { check(restic, 100).1 };
         let sure = if all.is_empty() { all } else { &all & &check(restic, 100).1 };
-        if let Err(failure) = repair(restic, &sure).or_else(|failure| note_damage(restic, &failure)) {
+        // A locked target can still be repaired later.
+        let note =
+            |failure: Failure| if failure.cause == Cause::Busy { Err(failure) } else { note_damage(restic, &failure) };
+        if let Err(failure) = repair(restic, &sure).or_else(note) {
             eprintln!("could neither repair the damage nor note it in the target: {}", failure.text);
         }
     } else if outcome.is_ok() && percent >= 100 {

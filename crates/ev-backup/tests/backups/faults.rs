@@ -17,6 +17,15 @@ fn change(pack: &str) {
     shell(&format!("printf rotten | dd of={pack} bs=1 seek=1000000 conv=notrunc"));
 }
 
+/// Starts a backup that never ends, and returns its process when it has locked the repository.
+fn start_on_other_host() -> String {
+    let restic = shell(
+        "mkfifo input; unshare --uts sh -c 'hostname other; exec restic backup --stdin' <>input >log 2>&1 & echo $!",
+    );
+    wait_until(|| shell("ls repository/locks").len() == 64);
+    restic
+}
+
 #[test]
 fn each_of_100_backups_restores_although_the_program_is_killed() {
     with_place(|mut place| {
@@ -105,7 +114,16 @@ fn the_backup_after_a_failed_restore_is_whole_without_a_check_by_hand() {
         change_a_pack();
         assert_eq!(place.restore(0).unwrap_err().cause, Cause::Damaged);
         place.has_damage = true;
-        place.store().unwrap();
+        // The backup of another host holds a lock when the repair begins.
+        let other = start_on_other_host();
+        let has_begun = || !shell("find repository -name 'damaged-*'").is_empty();
+        std::thread::scope(|scope| {
+            let stored = scope.spawn(|| place.store());
+            wait_until(|| has_begun() || stored.is_finished());
+            std::thread::sleep(ev_pace::deadline(Duration::from_secs(3)));
+            shell(&format!("kill -KILL {other}; rm -f $(ls -tr repository/locks/* | head -1)"));
+            stored.join().unwrap().unwrap();
+        });
         place.restore(1).unwrap();
         assert_eq!(place.list().len(), 2);
     });
@@ -142,10 +160,7 @@ fn a_full_or_frozen_target_an_unreadable_disk_and_a_wrong_key_list_no_backup() {
 fn the_lock_of_a_dead_host_stops_no_backup_and_delays_retention_only_for_a_time() {
     with_place(|mut place| {
         place.begin();
-        let host =
-            "mkfifo input; unshare --uts sh -c 'hostname dead; exec restic backup --stdin' <>input >log 2>&1 & echo $!";
-        let restic = shell(host);
-        wait_until(|| shell("ls repository/locks").len() == 64);
+        let restic = start_on_other_host();
         shell(&format!("kill -KILL {restic}"));
         place.store().unwrap();
         assert_eq!(place.forget(0, 1).unwrap_err().cause, Cause::Busy);

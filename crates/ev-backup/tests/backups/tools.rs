@@ -92,6 +92,7 @@ fn an_append_only_rest_server_keeps_all_and_no_backup_builds_on_its_damage() {
         store_and_restore(&mut place);
         assert!(place.forget(0, 1).unwrap_err().text.contains("append-only"));
         crate::faults::change_a_pack();
+        assert!(place.forget(0, 1).unwrap_err().text.contains("append-only"), "a repetition reads no data");
         assert_eq!(place.run(Work::Verify { percent: 100 }).unwrap_err().cause, Cause::Damaged);
         shell("cp --reflink=always copy-0 disk");
         assert!(place.store().and_then(|_| place.restore(2)).err().is_none_or(|why| why.text.contains("new target")));
