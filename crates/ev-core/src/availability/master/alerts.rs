@@ -9,7 +9,7 @@ use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{
-    Alert, AlertKind, Causes, Command, JobKind, Left, Member, MemoryLack, PoolState, Purpose, Stage, token_id,
+    Alert, AlertKind, Causes, Command, JobKind, Left, Member, MemoryLack, PoolState, Purpose, Severity, Stage, token_id,
 };
 use crate::processor;
 use crate::report::{AmReport, EndCause, GuestState, Level3State, ReplicaState};
@@ -168,7 +168,11 @@ impl Master {
         for (key, alert) in &wanted {
             let stands =
                 state.alerts.get(key).is_some_and(|old| old.text == alert.text && old.severity == alert.severity);
-            if !stands {
+            // The troubles of a VM are numbered, so a mere notice can get the key of a warning. Receivers must learn that it is over.
+            let is_notice = alert.kind.as_ref().is_some_and(|kind| kind.worst() == Severity::Info);
+            if is_notice && state.alerts.get(key).is_some_and(|old| old.severity > Severity::Info) {
+                out.push(Command::AlertClear { key: key.clone() });
+            } else if !stands {
                 out.push(Command::AlertRaise { key: key.clone(), alert: alert.clone() });
             }
         }

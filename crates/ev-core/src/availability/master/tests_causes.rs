@@ -318,3 +318,14 @@ fn the_alert_of_a_drive_stays_until_the_drive_is_good_or_replaced() {
         assert!(alerts(Some(cured)).is_empty());
     }
 }
+
+#[test]
+fn the_end_of_a_trouble_is_told_although_a_mere_notice_takes_its_number() {
+    let mut site = Site::new();
+    site.reporting.insert(H1, vec!["a trouble".to_owned(), EMULATED.to_owned()]);
+    site.pass(30);
+    site.reporting.insert(H1, vec![EMULATED.to_owned()]);
+    site.pass(30);
+    assert!(site.state.events.iter().any(|event| event.text == "over: h1: a trouble"), "{:?}", site.state.events);
+    assert_eq!(site.state.alerts.values().filter(|alert| alert.text.contains(EMULATED)).count(), 2);
+}
