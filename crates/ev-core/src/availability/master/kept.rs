@@ -17,6 +17,8 @@ const MIB: u64 = 1 << 20;
 const PURGE_PAUSE_MS: u64 = 30_000;
 /// A host reports the space of a deleted snapshot as free within this time.
 const FREEING_TIME: Duration = Duration::from_secs(10);
+/// A snapshot that its host does not remove holds up other deletions for this time.
+const FREEING_TIME_MAX: Duration = Duration::from_secs(60);
 
 impl Master {
     /// What a host has put aside; replaces what was known.
@@ -52,13 +54,17 @@ impl Master {
         for (host, _) in self.storage.iter().filter(|(_, storage)| storage.is_short()) {
             let is_own = |snapshot: &Snapshot| snapshot.purpose != SnapshotPurpose::Person && snapshot.may_be_on(*host);
             for (id, snapshot) in state.snapshots.iter().filter(|(_, snapshot)| is_own(snapshot)) {
-                self.own_snapshot_seen.insert(*host, now);
+                let before = self.own_snapshot_seen.get(host).filter(|(_, last)| now.since(*last) < FREEING_TIME);
+                let first = before.map_or(now, |(first, _)| *first);
+                self.own_snapshot_seen.insert(*host, (first, now));
                 if snapshot.standing != SnapshotStanding::Deleted {
                     out.push(Command::Snapshot { id: *id, change: SnapshotChange::Delete });
                 }
             }
             // Nobody misses Evenkeel's own snapshots, and their space may be enough.
-            if self.own_snapshot_seen.get(host).is_some_and(|seen| now.since(*seen) < FREEING_TIME) {
+            let seen = self.own_snapshot_seen.get(host);
+            if seen.is_some_and(|(first, last)| now.since(*last) < FREEING_TIME && now.since(*first) < FREEING_TIME_MAX)
+            {
                 continue;
             }
             // One at a time: its space is free only some seconds later.

@@ -147,8 +147,8 @@ pub struct Master {
     without_memory_since: BTreeMap<VmId, Instant>,
     /// What each host has put aside; nothing is known of a host that is not in here.
     put_aside: BTreeMap<HostId, Vec<PutAside>>,
-    /// When a host with less than its reserve last had a snapshot that Evenkeel took for its own use.
-    own_snapshot_seen: BTreeMap<HostId, Instant>,
+    /// When a host with less than its reserve first and last had a snapshot that Evenkeel took for its own use.
+    own_snapshot_seen: BTreeMap<HostId, (Instant, Instant)>,
     /// Why each host can't use the storage of its replicas, if so; nothing is known of a host that is not in here.
     storage_away: BTreeMap<HostId, Option<String>>,
     /// Why each host can't write its audit trail, with the same gaps.

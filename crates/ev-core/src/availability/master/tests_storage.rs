@@ -180,3 +180,21 @@ fn each_storage_of_a_host_has_its_own_alerts() {
     assert_eq!(look(Some("not mounted"), 50), ["not mounted"]);
     assert_eq!(look(None, 50), [""; 0]);
 }
+
+#[test]
+fn a_snapshot_that_its_host_does_not_remove_holds_up_a_purge_for_a_minute() {
+    let (mut state, mut master) = (upgraded(protected()), Master::new(H2));
+    protect(&mut state, 2);
+    let (name, hosts, purpose) = ("own".to_owned(), BTreeSet::from([H1]), SnapshotPurpose::Comparison);
+    let change = SnapshotChange::Begin { vm: vm_id(2), name, hosts, purpose };
+    state.must(Command::Snapshot { id: SnapshotId(Uuid::nil()), change });
+    state.must(Command::VmDelete { id: vm_id(1) });
+    master.elected(at(0));
+    master.host_storage(H1, free(4));
+    let purges = |second: &u64| {
+        let mut out = Vec::new();
+        master.tick(at(second * 1_000), 2_000, &state, &mut out);
+        out.contains(&Command::VmPurge { id: vm_id(1) })
+    };
+    assert_eq!((10..200).find(purges), Some(70));
+}
