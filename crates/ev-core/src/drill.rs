@@ -129,7 +129,7 @@ pub fn limits(state: &PoolState, promises: &[Promise]) -> Vec<String> {
 /// Includes damaged backups: an older good one must not hide the damage.
 #[must_use]
 pub fn newest_backup(state: &PoolState, vm: VmId) -> Option<(&BackupId, &Backup)> {
-    state.backups.iter().filter(|(_, backup)| backup.vm == vm).max_by_key(|(_, backup)| backup.order())
+    state.newest_backup(|backup| backup.vm == vm)
 }
 
 /// The feature levels that a VM's Availability Managers have reported lately.

@@ -124,7 +124,7 @@ impl Backup {
         self.damaged.is_none() && !self.is_leaving
     }
 
-    /// Sorts the backups of a VM, the newest last. The numbers of jobs and backups rise even when a clock jumps.
+    /// Sorts the backups of a VM in one target, the newest last. The numbers of jobs and backups rise even when a clock jumps.
     #[must_use]
     pub fn order(&self) -> (u64, u64, u64) {
         (self.run.map_or(0, |run| run.job), self.number, self.unix_ms)
@@ -197,8 +197,18 @@ pub const BACKUP_VANISHED: &str = "it has vanished from the target";
 impl PoolState {
     #[must_use]
     pub fn last_good_backup(&self, vm: VmId) -> Option<(&BackupId, &Backup)> {
-        let good = self.backups.iter().filter(|(_, backup)| backup.vm == vm && backup.is_good());
-        good.max_by_key(|(_, backup)| backup.order())
+        self.newest_backup(|backup| backup.vm == vm && backup.is_good())
+    }
+
+    /// The newest of the chosen backups of one VM. Each target counts for itself, so its numbers mean nothing in another one.
+    pub(crate) fn newest_backup(&self, is_chosen: impl Fn(&Backup) -> bool) -> Option<(&BackupId, &Backup)> {
+        let mut of_targets = BTreeMap::<&str, (&BackupId, &Backup)>::new();
+        for (id, backup) in self.backups.iter().filter(|(_, backup)| is_chosen(backup)) {
+            if of_targets.get(backup.target.as_str()).is_none_or(|(_, other)| other.order() <= backup.order()) {
+                of_targets.insert(&backup.target, (id, backup));
+            }
+        }
+        of_targets.into_values().max_by_key(|(_, backup)| (backup.run.map(|run| run.job), backup.unix_ms))
     }
 
     /// The last good backup of each VM in a target.

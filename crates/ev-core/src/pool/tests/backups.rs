@@ -116,6 +116,8 @@ fn a_backup_with_a_time_in_the_future_is_not_the_newest_for_a_new_pool_or_a_dril
     for (id, number) in ids.iter().zip(1..) {
         state.backups.get_mut(id).unwrap().number = number;
     }
+    let retired = add_backup(&mut state, 1, "retired", 1, None);
+    state.backups.get_mut(&retired).unwrap().number = 300;
     assert_eq!(*state.last_good_backups_in("nas")[&vm_id(1)].0, ids[1]);
     assert_eq!(*crate::drill::newest_backup(&state, vm_id(1)).unwrap().0, ids[1]);
 }
