@@ -72,8 +72,9 @@ async fn lasting_fault(call: &Call, Asked { vm, schedule, .. }: Asked<'_>, acces
     let state = call.state();
     state.schedules.get(schedule?)?.run(vm).failure?;
     let vm = state.vms.get(&vm)?;
-    let (host, open) = (worker(call, vm, &vm.hosts)?, BackupTask::Plain(Work::Open { create: false }));
-    follow(call, host, Uuid::new_v4(), access, open).await.err().filter(|fault| fault.failure.is_some())
+    // Listing is as patient with a slow target as a backup is.
+    let (host, list) = (worker(call, vm, &vm.hosts)?, BackupTask::Plain(Work::List));
+    follow(call, host, Uuid::new_v4(), access, list).await.err().filter(|fault| fault.failure.is_some())
 }
 
 /// The outer error is a fault in the pool. The inner error is a fault of the target.
