@@ -59,6 +59,13 @@ impl Build {
         Ok(self.folder().join("examples").join(name))
     }
 
+    /// Builds one program of the product, and returns its path.
+    pub fn program(self, name: &str) -> Result<PathBuf> {
+        let mut build = self.cargo("build");
+        build.args(["--workspace", "--bin", name]).args(AS_FOR_TESTS);
+        show(&mut build).map(|()| self.folder().join(name))
+    }
+
     /// Builds the library that QEMU loads. No program links it, so no other build makes it.
     fn tracking_library(self) -> Result<()> {
         show(self.cargo("build").args(["--package", "ev-ramtrack"]))

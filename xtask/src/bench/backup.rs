@@ -14,7 +14,7 @@ const ON_XFS: &str = "truncate -s 16G image; mkfs.xfs -q -m reflink=1 image; mkd
 
 pub fn run(output: Output) -> Result<()> {
     setup::for_lab()?;
-    let program = super::build().programs(&[])?.join("ev-backup");
+    let program = super::build().program("ev-backup")?;
     let example = super::build().example("backup")?;
     heading("backing up disks of 4 GiB and 40 GiB");
     let folder = tempfile::tempdir_in(target())?;
