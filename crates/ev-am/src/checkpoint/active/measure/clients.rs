@@ -13,6 +13,8 @@ use ev_net::Direction;
 const CONNECTIONS_MAX: usize = 1_024;
 /// A silent connection is forgotten after this time. A guest that has not rested for this time has other work.
 const MEMORY: Duration = Duration::from_secs(1);
+/// Frames within this time are parts of one request.
+const BURST: Duration = Duration::from_millis(1);
 /// A client waits for answers if this number of its last 16 requests were prompt.
 const PROMPT_MIN: u32 = 12;
 
@@ -46,6 +48,7 @@ impl Clients {
         let has_room = self.connections.len() < CONNECTIONS_MAX;
         match (direction, self.connections.get_mut(&connection)) {
             (Direction::FromGuest, Some(known)) => (known.answered_at, known.is_answered) = (Some(now), true),
+            (Direction::ToGuest, Some(known)) if known.answered_at.is_none() && now.since(known.asked_at) < BURST => {}
             (Direction::ToGuest, Some(known)) => {
                 let is_prompt = known.answered_at.take().is_some_and(|at| now.since(at) * 2 < at.since(known.asked_at));
                 (known.asked_at, known.prompt) = (now, known.prompt << 1 | u16::from(is_prompt));
@@ -82,7 +85,7 @@ mod tests {
         Instant::default().after(Duration::from_micros(micros))
     }
 
-    /// Twenty requests of each client, one every 5 ms. Each answer takes `answer_us`, and the last request is open.
+    /// Twenty requests of each client, one every 5 ms and in two frames. Each answer takes `answer_us`, and the last request is open.
     fn after_requests(connections: &[u64], answer_us: u64) -> Clients {
         let mut clients = Clients::default();
         clients.would_rest(at(0), true);
@@ -91,6 +94,7 @@ mod tests {
             for start in (0..100_000).step_by(5_000) {
                 clients.note(at(start + answer_us), Direction::FromGuest, connection);
                 clients.note(at(start + 5_000), Direction::ToGuest, connection);
+                clients.note(at(start + 5_080), Direction::ToGuest, connection);
             }
         }
         clients
@@ -99,7 +103,7 @@ mod tests {
     #[test]
     fn a_busy_guest_would_rest_when_it_has_answered_each_waiting_client_in_this_epoch() {
         let (mut clients, now) = (after_requests(&[1, 2], 4_800), at(105_000));
-        clients.end_epoch(at(100_000));
+        clients.end_epoch(at(100_100));
         for connection in [1, 2] {
             assert!(!clients.would_rest(now, false));
             clients.note(at(104_800), Direction::FromGuest, connection);
@@ -112,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_guest_stays_busy_if_its_client_asks_by_the_clock_or_if_it_never_rests() {
-        assert!(!after_requests(&[1], 1_000).would_rest(at(100_000), false));
+        assert!(!after_requests(&[1], 1_000).would_rest(at(100_100), false));
         assert!(!after_requests(&[1], 4_800).would_rest(at(1_000_000), false));
     }
 }
