@@ -19,8 +19,8 @@ use crate::{cache, sharing};
 /// some time.
 const REST_TIMES_SHARED: u32 = 9;
 const REST_TIMES_COPIED: u32 = 4;
-/// The rest is this many times as long while the guest writes.
-const REST_TIMES_WRITTEN: u32 = 2;
+/// The same for both kinds of pieces while the guest writes.
+const REST_TIMES_WRITTEN: u32 = 18;
 /// Free space is looked at once in this many pieces.
 const LOOK_PIECES: u32 = 64;
 /// A longer hole is skipped in parts, so that the disk's thread never waits for long.
@@ -92,7 +92,11 @@ fn save_all(filling: &Filling, mut saver: Saver<'_>) -> io::Result<()> {
         saver.save(piece.extent, &parts)?;
         filling.saved(piece, piece.extent.end());
         let is_written = std::mem::take(&mut filling.lock().is_written);
-        let times = if piece.is_awaited { 0 } else { rest_times * if is_written { REST_TIMES_WRITTEN } else { 1 } };
+        let times = match (piece.is_awaited, is_written) {
+            (true, _) => 0,
+            (false, true) => REST_TIMES_WRITTEN,
+            (false, false) => rest_times,
+        };
         let until = Instant::now() + began.elapsed() * times;
         saver.write_early(filling)?;
         while !filling.rest(until.saturating_duration_since(Instant::now())) {
