@@ -50,6 +50,8 @@ pub enum LaneMessage {
     Load { session: Session, epoch: Epoch },
     /// Active: TCP frames of the stopped guest that no checkpoint has brought, and those that have arrived for it. Each in Base64.
     Stranded { session: Session, sent: Vec<String>, arrived: Vec<String> },
+    /// Standby: the answer to `Clock` until a QEMU waits for this session, also before `Begin`. An older program does not send it.
+    Preparing { session: Session },
     /// Standby, before its first `Confirm`: it knows `Load`, and its disks can catch up.
     CanClose { session: Session },
     /// Standby: its QEMU has loaded the guest.

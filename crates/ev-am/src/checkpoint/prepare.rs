@@ -9,8 +9,6 @@ use ev_vm::checkpoint::{Spare, Standby as WaitingQemu};
 use ev_vm::ram::GuestMemory;
 use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
 
-use super::waiting::WaitingSpec;
-
 /// How long a QEMU that is of no more use may take to be gone.
 const END_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -45,14 +43,13 @@ fn other_devices(here: &BTreeSet<String>, there: &BTreeSet<String>) -> Option<St
     })
 }
 
-/// The guest's description here, if this host's QEMU can go on from checkpoints of a QEMU of that version with that machine type.
-pub async fn fits(spec: &WaitingSpec, qemu: &str, machine: &str) -> Result<GuestSpec, String> {
-    let own = spec.qemu.probe().await.map_err(|error| error.to_string())?;
-    let guest = (spec.make_spec)()?;
+/// Checks that this host's QEMU can continue the guest from checkpoints of a QEMU of that version with that machine type.
+pub async fn fits(own: &Qemu, guest: &GuestSpec, qemu: &str, machine: &str) -> Result<(), String> {
+    let own = own.probe().await.map_err(|error| error.to_string())?;
     let is_known = own.machines.contains(machine);
     match misfit((&own.version.to_string(), &guest.machine), (qemu, machine), is_known) {
         Some(misfit) => Err(misfit),
-        None => Ok(guest),
+        None => Ok(()),
     }
 }
 

@@ -182,6 +182,8 @@ struct Begun {
     disks: Vec<DiskId>,
     devices: BTreeSet<String>,
     preparing: JoinHandle<Result<Prepared, String>>,
+    /// The newest `Begin` that has arrived meanwhile. It waits, because a host can run only one QEMU of a VM.
+    replaced_by: Option<LaneMessage>,
 }
 
 /// The QEMU of the session that has begun, as soon as it waits.
@@ -383,6 +385,12 @@ impl Driver {
 
     async fn prepared(&mut self, prepared: Result<Prepared, String>) {
         let Some(begun) = self.begun.take() else { return };
+        if let Some(begin) = begun.replaced_by {
+            if let Ok(prepared) = prepared {
+                end(prepared.qemu.guest()).await;
+            }
+            return self.on_message(begin).await;
+        }
         let session = begun.session;
         let prepared = match prepared {
             Ok(prepared) => prepared,

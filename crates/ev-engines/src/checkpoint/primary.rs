@@ -24,8 +24,11 @@ use super::{Epoch, Session};
 
 /// A standby that is silent for so long is given up.
 const SILENCE_MAX: Duration = Duration::from_millis(700);
-/// The same while nothing is held back for it: it starts a QEMU and makes room for the memory, which takes time on a busy host.
+/// The same while nothing is held back for it.
 const SILENCE_FILLING_MAX: Duration = Duration::from_secs(10);
+/// Time for this host to start tracking the memory, and for the standby to start its QEMUs. A standby that has not opened the
+/// session within this time counts as silent, so that other VMs get their turn.
+const PREPARING_TIME_MAX: Duration = Duration::from_secs(300);
 /// A confirmation that answers something older than this is not acted on, and what it released leaves no later: this host may have
 /// stood still, and the standby may have taken over meanwhile. A later one lets the same frames out.
 const ECHO_AGE_MAX: Duration = Duration::from_millis(500);
@@ -45,6 +48,10 @@ pub enum Event {
     /// What the newest record says.
     Record(Standing),
     Goal(Goal),
+    /// The standby responds, but has not opened this session yet.
+    Preparing {
+        session: Session,
+    },
     /// The standby's program can end this session with both replicas good.
     CanClose {
         session: Session,
@@ -194,6 +201,7 @@ pub enum Phase {
 pub struct Primary {
     phase: Phase,
     session: Option<Session>,
+    begun_at: Instant,
     /// The standby has opened the session: what disks send from now on finds it.
     opened: bool,
     /// The whole memory was sent to it once.
@@ -221,6 +229,7 @@ impl Primary {
         Self {
             phase: Phase::Off,
             session: None,
+            begun_at: now,
             opened: false,
             filled: false,
             wanted: None,
@@ -292,6 +301,11 @@ impl Primary {
                 self.give_up(out);
             }
             Event::Heard => self.heard = now,
+            Event::Preparing { session } => {
+                if self.session == Some(session) && !self.opened && now.since(self.begun_at) < PREPARING_TIME_MAX {
+                    self.heard = now;
+                }
+            }
             Event::Filled { session } => self.filled |= self.session == Some(session),
             Event::Wrote { pages } => self.pace.wrote(now, pages),
             Event::Captured { epoch, pause } => self.captured(now, epoch, pause),
@@ -426,6 +440,7 @@ impl Primary {
         };
         self.phase = Phase::Filling;
         self.session = Some(session);
+        self.begun_at = now;
         self.opened = false;
         self.closing = Closing::default();
         self.filled = false;

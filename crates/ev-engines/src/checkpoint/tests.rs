@@ -146,6 +146,21 @@ fn a_standby_that_prepares_itself_is_given_time() {
 }
 
 #[test]
+fn a_standby_that_reports_its_preparation_gets_five_minutes_to_open_the_session() {
+    for (session, is_opened, expected_s) in [(SESSION, false, 309), (Session(8), false, 10), (SESSION, true, 10)] {
+        let (mut engine, begin_ms) = (Primary::new(PaceLimits::default(), at(0)), 1_000_000);
+        step(&mut engine, 0, Event::LinkUp);
+        step(&mut engine, begin_ms, Event::Wanted { session: Some(SESSION) });
+        if is_opened {
+            step(&mut engine, begin_ms, confirm(0, 0));
+        }
+        let ends =
+            |second: &u64| step(&mut engine, begin_ms + second * 1_000, Event::Preparing { session }) == [Action::End];
+        assert_eq!((1..1_000).find(ends), Some(expected_s), "{session:?}, opened: {is_opened}");
+    }
+}
+
+#[test]
 fn checkpoints_come_at_once_for_output_and_seldom_without() {
     let limits = PaceLimits { run_per_pause_waiting: 3, further_waiting_max: Duration::ZERO, ..PaceLimits::default() };
     let mut pace = Pace::new(limits, at(0));

@@ -44,3 +44,32 @@ fn the_standby_has_the_whole_memory_of_a_guest_that_is_stopped_at_a_checkpoint()
     });
     system.unnoticed(stream, &["h1", "h2"]);
 }
+
+/// `meanwhile` runs when the standby has begun to prepare. No session may expire.
+fn a_slow_standby_protects_the_guest(meanwhile: impl FnOnce(&TestLab)) {
+    let qemu = ChangedQemu::default();
+    let lab = TestLab::up_with(&qemu);
+    let (system, stream) = System::tiny_unprotected(&lab);
+    let log = || lab.manager_logs().into_values().collect::<String>();
+    // Each step alone takes longer than the active host waits for a silent standby.
+    qemu.change("h2", r#"case "$*" in *-version*|*-incoming*) sleep 11;; esac"#);
+    system.pool.ok("h1", &["vm-protect", system.vm, "--level", "3"]);
+    system.wait("h1", "the standby to prepare", |_| log().contains("the active side begins a session"));
+    meanwhile(&lab);
+    system.wait("h1", "the VM to be protected", |view| {
+        assert_eq!(log().lines().find(|line| line.contains("the session with the standby is over")), None);
+        view.is_protected()
+    });
+    system.kill_active(&stream, "h1");
+    system.unnoticed(stream, &["h1", "h2"]);
+}
+
+#[test]
+fn a_standby_whose_qemu_starts_slowly_protects_the_guest_at_the_first_attempt() {
+    a_slow_standby_protects_the_guest(|_| ());
+}
+
+#[test]
+fn a_standby_whose_qemu_starts_slowly_accepts_a_new_session_meanwhile() {
+    a_slow_standby_protects_the_guest(|lab| assert_eq!(lab.kill_program("h1", "ev-am").expect("h1 runs"), 1));
+}

@@ -74,7 +74,8 @@ pub struct Driver {
     /// Both streams are there, as the engine knows.
     linked: bool,
     work: Option<Work>,
-    begun_at: Instant,
+    /// When the standby opened the present session. A slow preparation does not count as a session that has lasted.
+    opened_at: Option<Instant>,
     retry_at: Instant,
     retry_pause: Duration,
     clock_at: Instant,
@@ -136,7 +137,7 @@ impl Driver {
             memory: None,
             linked: false,
             work: None,
-            begun_at: now,
+            opened_at: None,
             retry_at: now,
             retry_pause: RETRY_FIRST,
             clock_at: now,
@@ -493,7 +494,6 @@ impl Driver {
     fn begin(&mut self, session: Session) {
         tracing::info!(%session, "synchronising the guest's memory with the standby");
         self.stats.begin();
-        self.begun_at = Instant::now();
         let Some(disks) = all(&self.spec.disks) else {
             self.work = Some(Work::new(session, Vec::new()));
             return self.failed("a disk is not in service");
@@ -516,6 +516,7 @@ impl Driver {
                 "the new host did not answer in time".to_owned()
             }
             Wish::Yes if self.goal == Goal::Release => Wish::NOT_ASKED.to_owned(),
+            Wish::Yes if !work.opened => "the standby was silent, or a host took too long to prepare".to_owned(),
             Wish::Yes => "the standby was silent, or the pool counts on it no more".to_owned(),
         });
         if self.goal == Goal::HandOver && work.last_epoch.is_some() && !work.is_loaded {
@@ -534,7 +535,7 @@ impl Driver {
         if let Some(Pending::Checkpoint(_)) = work.pending {
             self.not_captured();
         }
-        if self.begun_at.elapsed() >= LASTED {
+        if self.opened_at.take().is_some_and(|at| at.elapsed() >= LASTED) {
             self.retry_pause = RETRY_FIRST;
         }
         self.retry_at = Instant::now() + self.retry_pause;

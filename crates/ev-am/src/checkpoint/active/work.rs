@@ -237,7 +237,7 @@ pub async fn start(guest: Guest, pauses: DiskPauses) -> Done {
     Done::Started(begun.await)
 }
 
-/// Blocks for some milliseconds.
+/// Blocks, for a large guest under KVM also for seconds.
 fn prepare(guest: &Guest) -> Result<(Capture, Vec<EpochBuffer>), CaptureError> {
     let capture = Capture::start(guest, COPYING_THREADS)?;
     let buffers = (0..BUFFERS).map(|_| capture.buffer()).collect::<Result<_, _>>()?;

@@ -12,16 +12,19 @@ const STORAGE_HANGS: &str = "a disk of the standby's host does not answer: check
 impl Driver {
     pub(super) async fn on_message(&mut self, message: LaneMessage) {
         match message {
+            // To wait for the earlier preparation here would leave `Clock` unanswered, and the new session would expire.
+            LaneMessage::Begin { .. } if let Some(begun) = &mut self.begun => begun.replaced_by = Some(message),
             LaneMessage::Begin { session, disks, shape, qemu, machine, devices, accelerator } => {
                 tracing::info!(%session, "the active side begins a session");
                 self.let_go().await;
-                match prepare::fits(&self.spec, &qemu, &machine).await {
+                match (self.spec.make_spec)() {
                     Ok(guest) => {
-                        let qemu = self.spec.qemu.clone();
+                        let own = self.spec.qemu.clone();
                         let preparing = tokio::spawn(async move {
-                            prepare::prepare(&qemu, &guest, shape, accelerator.as_deref()).await
+                            prepare::fits(&own, &guest, &qemu, &machine).await?;
+                            prepare::prepare(&own, &guest, shape, accelerator.as_deref()).await
                         });
-                        self.begun = Some(Begun { session, disks, devices, preparing });
+                        self.begun = Some(Begun { session, disks, devices, preparing, replaced_by: None });
                     }
                     Err(why) => self.refuse(session, why),
                 }
@@ -43,6 +46,8 @@ impl Driver {
                     held.clock.heard(reading, boot_time());
                     // An old note is ignored.
                     let _ = self.spec.heard.as_ref().map(|file| file.note(boot_time()));
+                } else if let Some(lane) = &self.lane {
+                    lane.send(LaneMessage::Preparing { session });
                 }
                 // The only reason for which the engine gives up on a reading.
                 let before = std::mem::replace(&mut self.why, STORAGE_HANGS.to_owned());
@@ -61,6 +66,7 @@ impl Driver {
             LaneMessage::End { session } => tracing::info!(%session, "the active side has ended the session"),
             message @ (LaneMessage::Confirm { .. }
             | LaneMessage::Refuse { .. }
+            | LaneMessage::Preparing { .. }
             | LaneMessage::CanClose { .. }
             | LaneMessage::Loaded { .. }) => {
                 tracing::warn!(?message, "the active side said what only a standby says");

@@ -48,7 +48,7 @@ fn preparing() -> (Driver, Arc<AtomicBool>) {
     });
     let devices = BTreeSet::new();
     let mut driver = driver();
-    driver.begun = Some(Begun { session: SESSION, disks: vec![DISK], devices, preparing });
+    driver.begun = Some(Begun { session: SESSION, disks: vec![DISK], devices, preparing, replaced_by: None });
     (driver, has_ended)
 }
 

@@ -1,6 +1,7 @@
 //! What the active side does with each message of the standby.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use ev_checkpoint::{LaneMessage, Shipper};
 use ev_core::checkpoint::{Epoch, Event, Session};
@@ -43,6 +44,7 @@ impl Driver {
                 }
                 self.tell(Event::Refused { session });
             }
+            LaneEvent::Message(_, LaneMessage::Preparing { session }) => self.tell(Event::Preparing { session }),
             LaneEvent::Message(_, LaneMessage::CanClose { session }) => self.tell(Event::CanClose { session }),
             LaneEvent::Message(_, LaneMessage::Loaded { session }) => self.loaded(session),
             LaneEvent::Message(_, message) => {
@@ -56,6 +58,7 @@ impl Driver {
         let Some(work) = self.work.as_mut().filter(|work| work.session == session && !work.opened) else { return };
         let (Some(capture), Some(stream)) = (&work.capture, self.memory.take()) else { return };
         work.opened = true;
+        self.opened_at = Some(Instant::now());
         let memory = Arc::clone(capture.tracker().memory());
         let shipper = Shipper::start(session, memory.layout().pages(), stream, self.ship.clone());
         let rate = self.spec.limits.bytes_per_s;
