@@ -39,6 +39,10 @@ const LATE_MS_MIN: u64 = 10 * MINUTE_MS;
 const LATE_MS_MAX: u64 = 12 * 60 * MINUTE_MS;
 /// A clock that is set back by less than this repeats no run.
 const SET_BACK_MS: u64 = MINUTE_MS;
+/// A drill that has not begun this long after its time waits for the next time, at most for a day.
+const DRILL_DELAY_MS_MAX: u64 = 60 * MINUTE_MS;
+/// The longest pause for a drill that could not begin, so that it has several attempts within that delay.
+const DRILL_PAUSE_MS_MAX: u64 = 5 * MINUTE_MS;
 /// Further snapshots wait, because filling them slows the storage.
 const SNAPSHOTS_AT_ONCE: usize = 2;
 /// An older job may hang, so snapshots of other VMs no longer wait for it.
@@ -79,7 +83,8 @@ impl Plan {
             interval_ms
         } else {
             let doubled_ms = run.failure.as_ref().map_or(0, |last| last.pause_ms.saturating_mul(2));
-            doubled_ms.clamp(PAUSE_MS_MIN, PAUSE_MS_MAX).min(interval_ms)
+            let longest_ms = if self.work == Work::Drill { DRILL_PAUSE_MS_MAX } else { PAUSE_MS_MAX };
+            doubled_ms.clamp(PAUSE_MS_MIN, longest_ms).min(interval_ms)
         };
         Run { job: None, failure: Some(Failure { why, unix_ms, pause_ms }), may_delete: true, ..run.clone() }
     }
@@ -92,6 +97,15 @@ impl Plan {
 }
 
 impl Schedule {
+    /// The time of the next run, as people are shown it. A drill that is overdue does not wait for its day.
+    #[must_use]
+    pub fn next_time(&self, unix_ms: u64, zone: &TimeZone) -> u64 {
+        let (timing, drill) = (&self.plan.timing, self.run(ALL_VMS));
+        let is_overdue = drill.job.is_none() && drill.due_unix_ms.is_some_and(|due| due <= unix_ms);
+        let timing = if is_overdue { &timing.at_least_daily() } else { timing };
+        timing.next_after(unix_ms, zone)
+    }
+
     /// The next step of one run. `None`: the run waits.
     #[must_use]
     pub fn step(&self, vm: VmId, state: &PoolState, unix_ms: u64, zone: &TimeZone) -> Option<Step> {
@@ -116,11 +130,19 @@ impl Schedule {
         if run.due_unix_ms.is_none() || run.due_unix_ms > next(unix_ms.saturating_add(SET_BACK_MS)) {
             return Some(Step::Note(Run { due_unix_ms: next(unix_ms), ..run }));
         }
+        let has_time_come = |since_ms: u64| plan.timing.at_least_daily().next_after(since_ms, zone) <= unix_ms;
         let is_due = match &run.failure {
+            // Half of the pause is enough. After a long drill, a pause of 24 hours would miss the next day's time.
+            Some(failure) if plan.work == Work::Drill && has_time_come(failure.unix_ms + failure.pause_ms / 2) => true,
             Some(failure) => unix_ms.abs_diff(failure.unix_ms) >= failure.pause_ms,
             None => run.due_unix_ms <= Some(unix_ms),
         };
-        let has_turn = || !matches!(plan.work, Work::Snapshot { .. }) || has_turn_for_snapshot(vm, state, unix_ms);
+        let has_turn = || match plan.work {
+            Work::Snapshot { .. } => has_turn_for_snapshot(vm, state, unix_ms),
+            Work::Backup { .. } => true,
+            // A takeover lowers the protection for a while, so a person has chosen a quiet hour for it.
+            Work::Drill => has_time_come(unix_ms.saturating_sub(DRILL_DELAY_MS_MAX)),
+        };
         (is_due && has_turn()).then_some(Step::Begin)
     }
 }

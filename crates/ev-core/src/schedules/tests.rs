@@ -133,6 +133,49 @@ fn a_drill_that_has_taken_vms_over_is_not_repeated_within_minutes() {
     let pause_ms =
         |job| plan(Work::Drill, 0).failed(&Run { job, ..Run::default() }, String::new(), 0).failure.unwrap().pause_ms;
     assert_eq!((pause_ms(None), pause_ms(Some(1))), (MINUTE_MS, HOUR_MS));
+    let refused = (0..9).fold(Run::default(), |run, _| plan(Work::Drill, 0).failed(&run, String::new(), 0));
+    assert_eq!(refused.failure.unwrap().pause_ms, 5 * MINUTE_MS, "a drill that can't begin takes nothing over");
+}
+
+/// A drill for Fridays at midnight, which is due at [`START_MS`].
+fn weekly_drill(run: Run) -> Schedule {
+    let mut plan = plan(Work::Drill, 0);
+    plan.timing.every = Every::Week(4);
+    let runs = [(ALL_VMS, Run { due_unix_ms: Some(START_MS), ..run })].into();
+    Schedule { plan, runs, made: [].into() }
+}
+
+/// When that drill begins, if the pool master looks each minute from `from_ms` on.
+fn drill_begins(run: Run, from_ms: u64) -> Option<u64> {
+    let (state, schedule) = (upgraded(protected()), weekly_drill(run));
+    let mut looks = (0..3 * 24 * 60).map(|minutes| from_ms + minutes * MINUTE_MS);
+    looks.find(|now| schedule.step(ALL_VMS, &state, *now, &TimeZone::UTC) == Some(Step::Begin))
+}
+
+#[test]
+fn a_drill_that_was_missed_or_has_failed_waits_for_its_time_of_day() {
+    let next_day = START_MS + 24 * HOUR_MS;
+    for (from_ms, expected) in [
+        (START_MS - 48 * HOUR_MS, START_MS),
+        (START_MS + 59 * MINUTE_MS, START_MS + 59 * MINUTE_MS),
+        (START_MS + HOUR_MS, next_day),
+        (START_MS + YEAR_MS + 11 * HOUR_MS, next_day + YEAR_MS),
+    ] {
+        assert_eq!(drill_begins(Run::default(), from_ms), Some(expected), "from {from_ms}");
+    }
+    let shown = |now| weekly_drill(Run::default()).next_time(now, &TimeZone::UTC);
+    assert_eq!([shown(START_MS - 48 * HOUR_MS), shown(START_MS + HOUR_MS)], [START_MS, next_day]);
+    for (failed_minutes, pause_minutes, expected) in [
+        (0, 1, START_MS + MINUTE_MS),
+        (57, 5, next_day),
+        (23 * 60, 24 * 60, next_day + 24 * HOUR_MS),
+        (10, 24 * 60, next_day),
+        (180, 24 * 60, next_day),
+    ] {
+        let (unix_ms, pause_ms) = (START_MS + failed_minutes * MINUTE_MS, pause_minutes * MINUTE_MS);
+        let run = Run { failure: Some(Failure { why: String::new(), unix_ms, pause_ms }), ..Run::default() };
+        assert_eq!(drill_begins(run, unix_ms), Some(expected), "failed after {failed_minutes} minutes");
+    }
 }
 
 #[test]

@@ -148,6 +148,12 @@ impl Timing {
         format!("{:02}:{:02}", self.at.0, self.at.1)
     }
 
+    /// The same times of day, on every day.
+    pub(super) fn at_least_daily(&self) -> Self {
+        let every = if matches!(self.every, Every::Seconds(_)) { self.every } else { Every::Day };
+        Self { every, ..self.clone() }
+    }
+
     /// The first run after an instant. A time that summer time skips comes later, and a time that it repeats comes once.
     #[must_use]
     pub fn next_after(&self, unix_ms: u64, zone: &TimeZone) -> u64 {

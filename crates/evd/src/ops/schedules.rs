@@ -50,7 +50,7 @@ fn view(state: &PoolState, name: &str, schedule: &Schedule) -> ScheduleView {
         what: what(state, plan),
         when: plan.timing.to_string(),
         keeps: plan.keep.to_string(),
-        next: timestamp(plan.timing.next_after(now, &zone(plan))),
+        next: timestamp(schedule.next_time(now, &zone(plan))),
         last_good: runs.iter().map(|(_, run)| run.last_good_unix_ms).min().flatten().map(timestamp),
         copies: runs.iter().map(|(vm, _)| schedule.good_copies(*vm, state).len()).sum(),
         is_running: runs.iter().any(|(_, run)| run.job.is_some()),
