@@ -10,6 +10,7 @@ use ev_api::drill::DrillVerdict::{self, Broken, Kept, Skipped, Unproven};
 use ev_api::drill::{DrillFinding, DrillReport};
 use ev_api::pool::PoolView;
 use ev_api::vm::Done;
+use ev_lab::DiskKind;
 use ev_tests::{ChangedQemu, Pool, Server, System, TestLab, TinyImage, eventually, use_console};
 
 const LIMIT: Duration = Duration::from_secs(90);
@@ -101,6 +102,24 @@ fn a_sound_pool_passes_and_the_audit_trail_has_the_hash_of_the_page() {
     let other = system.other_than(&master);
     lab.kill(&master).unwrap();
     assert_eq!(eventually("the other copy", LIMIT, || pool.try_json::<DrillReport>(&other, &["drill-show"])), report);
+}
+
+#[test]
+fn a_drill_restores_nothing_into_a_storage_that_is_nearly_full() {
+    let lab = TestLab::up(2, 1);
+    let (pool, hosts) = (Pool::create(&lab), ["h1", "h2"]);
+    pool.ok("h1", &["vm-create", "tiny", "--disk", "16M"]);
+    back_up(&lab, pool);
+    let low_storages = || pool.causes("h1").iter().filter(|alert| alert.kind.as_deref() == Some("storage-low")).count();
+    hosts.into_iter().for_each(|host| lab.fill_disk(host, DiskKind::Storage, 1 << 30).unwrap());
+    wait("the alerts of both storages", || low_storages() == 2);
+    let report = drill(pool, 1);
+    assert!(assert_found(&report, "restore", Skipped).happened.contains("nearly full"));
+    assert_found(&report, "boot", Skipped);
+    assert!(!hosts.iter().any(|host| has_leftovers(&lab, host)));
+    hosts.into_iter().for_each(|host| lab.unfill_disk(host, DiskKind::Storage).unwrap());
+    wait("the alerts to end", || low_storages() == 0);
+    assert_found(&drill(pool, 1), "restore", Kept);
 }
 
 /// Inverts each byte of all files below a folder.
