@@ -1,9 +1,11 @@
 //! What an administrator asks for. Each operation has one command that a fault can interrupt. The pool may refuse it.
 
+use std::collections::BTreeSet;
 use std::process::{Child, Stdio};
 
 use ev_api::host::HostView;
 use ev_api::maintenance::MaintenanceStage;
+use ev_api::schedule::ScheduleView;
 use ev_api::vm::{DeletedVmView, DesiredState, VmView};
 use ev_tests::eventually;
 use fastrand::Rng;
@@ -88,9 +90,7 @@ impl Operation {
                 delete_clone(site, is_done, |clone| checks::check_clone(site, clone, counts));
             }
             Then::DeleteRestored(backup) => check_restored(site, &backup, is_done),
-            Then::RemoveSchedule => site.insist(&["schedule-remove", SCHEDULE], || {
-                !site.ask::<Vec<serde_json::Value>>(&["schedule-list"]).is_empty()
-            }),
+            Then::RemoveSchedule => remove_schedule(site, is_done),
             Then::PassDrill(line) => eventually("the alert of the drill to end", LIMIT, || {
                 checks::jobs_end(site);
                 let has_failed = site.ask::<serde_json::Value>(&["alert-list"]).to_string().contains("drill-failed");
@@ -114,6 +114,19 @@ impl Operation {
         }
         format!("ev {}: {}", self.command, if is_done { "done" } else { "refused or cut off" })
     }
+}
+
+/// First waits until the schedule has made two snapshots and deleted the older one.
+fn remove_schedule(site: &Site<'_>, is_done: bool) {
+    let (listed, mut runs) = (|| site.ask::<Vec<ScheduleView>>(&["schedule-list"]).pop(), BTreeSet::new());
+    eventually("two runs of the schedule, of which one is kept", LIMIT, || {
+        let Some(schedule) = listed() else {
+            return if is_done { Err("the schedule was confirmed, and is not there".to_owned()) } else { Ok(()) };
+        };
+        runs.extend(schedule.last_good);
+        if runs.len() >= 2 && schedule.copies == 1 { Ok(()) } else { Err(format!("{schedule:?}")) }
+    });
+    site.insist(&["schedule-remove", SCHEDULE], || listed().is_some());
 }
 
 fn check_restored(site: &Site<'_>, backup: &str, is_done: bool) {
