@@ -23,6 +23,8 @@ use serde::{Deserialize, Serialize};
 ///   copy is proved, hosts that leave only when their VMs run elsewhere, a way out of a failed return to a snapshot,
 ///   snapshots that are fetched again or taken without freezing, proxies, offloads of NICs, disks that grow,
 ///   further devices, moves that keep both replicas good, the change of a machine type, alerts of drives, and upgrades of the pool.
+/// - 10 (2026-12): listings of backup targets as jobs, jobs that can be cancelled, restores over lost disks, and the protection of backups
+///   against a stolen token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -151,9 +153,11 @@ impl FeatureLevel {
     pub const SCHEDULES: Self = Self(9);
     /// Drills test the promises of the pool.
     pub const DRILLS: Self = Self(9);
+    /// Backup targets are listed by jobs, jobs can be cancelled, and deleted backups stay for some days.
+    pub const SAFE_BACKUPS: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
-    pub const SUPPORTED: Self = Self(9);
+    pub const SUPPORTED: Self = Self(10);
 }
 
 impl Default for FeatureLevel {
