@@ -37,7 +37,7 @@ fn memory_kib(process: u32) -> u32 {
 /// Returns the answer, the seconds, and the peak of memory in MiB.
 fn run(work: Work) -> std::io::Result<(Answer, f64, u32)> {
     let location = std::path::absolute("ours")?.display().to_string();
-    let target = Target { location, key: "key".to_owned(), user: None, secret: None, trust: None };
+    let target = Target { location, key: "key".to_owned(), ..Target::default() };
     let (start, mut peak_kib) = (Instant::now(), 0);
     let mut command = Command::new(std::env::args().nth(1).expect("the argument is ev-backup"));
     // The peer has the usual priority, too.

@@ -7,6 +7,7 @@ mod failure;
 mod kernel;
 mod locks;
 mod manifest;
+mod open;
 mod restic;
 mod restore;
 mod retention;
@@ -19,7 +20,6 @@ mod watchdog;
 use std::time::Duration;
 
 use ev_backup::order::{Answer, Cause, Order, Work};
-use serde::Deserialize;
 
 use crate::catalog::Catalog;
 use crate::failure::{Context, Result, fail};
@@ -51,7 +51,7 @@ fn work(order: Order) -> Result<Answer> {
     watchdog::start(Duration::from_secs(order.stall_s));
     let restic = Restic::new(&order.target, &order.cache)?;
     match order.work {
-        Work::Open { create } => open(&restic, create),
+        Work::Open { create } => open::run(&restic, create),
         Work::Store { vm, unix_ms, summary, description, files, base, has_damage } => {
             store::run(&restic, &store::Request { vm, unix_ms, summary, description, files, has_damage }, base.as_ref())
         }
@@ -64,20 +64,5 @@ fn work(order: Order) -> Result<Answer> {
         }
         Work::Forget { ids, kept } => upkeep::forget(&restic, &ids, &kept).map(|()| Answer::Nothing),
         Work::Verify { percent } => upkeep::verify(&restic, percent).map(|()| Answer::Nothing),
-    }
-}
-
-fn open(restic: &Restic, create: bool) -> Result<Answer> {
-    #[derive(Deserialize)]
-    struct Config {
-        id: String,
-    }
-    let read = |is_new| restic.json(&["cat", "config"]).map(|Config { id }| Answer::Opened { repository: id, is_new });
-    match read(false) {
-        Err(failure) if create && failure.cause == Cause::NoRepository => {
-            restic.text(&["init", "--repository-version=2"])?;
-            read(true)
-        }
-        outcome => outcome,
     }
 }

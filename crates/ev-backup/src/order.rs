@@ -3,10 +3,14 @@
 //! The program reads one [`Order`] as a line of JSON, and prints lines of [`Said`]. The last line is `Done` or `Failed`.
 //! It ends with all its children when its standard input is closed.
 
+mod target;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+
+pub use target::Target;
 
 /// One piece of work with one repository.
 #[derive(Clone, Serialize, Deserialize)]
@@ -17,21 +21,6 @@ pub struct Order {
     /// The work fails if it makes no progress for this time.
     pub stall_s: u64,
     pub work: Work,
-}
-
-/// A repository, and the secrets that open it.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Target {
-    /// As restic writes it: a folder, `sftp:…`, `s3:…` or `rest:…`. It has no password in it.
-    pub location: String,
-    /// The recovery key, which is the repository's password.
-    pub key: String,
-    /// The access key of S3, or the user of a rest-server.
-    pub user: Option<String>,
-    /// The secret key of S3, the password of a rest-server, or the private key of SSH.
-    pub secret: Option<String>,
-    /// The server's lines of `known_hosts`, or the certificate of its authority as PEM.
-    pub trust: Option<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

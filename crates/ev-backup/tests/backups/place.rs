@@ -36,7 +36,7 @@ pub fn with_place(test: impl FnOnce(Place)) {
     let seed = std::env::var("EVENKEEL_SEED").unwrap_or_else(|_| std::process::id().to_string());
     eprintln!("EVENKEEL_SEED={seed}");
     let location = path("repository").display().to_string();
-    let target = Target { location, key: KEY.to_owned(), user: None, secret: None, trust: None };
+    let target = Target { location, key: KEY.to_owned(), ..Target::default() };
     let random = blake3::Hasher::new().update(seed.as_bytes()).finalize_xof();
     let stall_s = ev_pace::deadline(Duration::from_secs(60)).as_secs();
     test(Place { target, stall_s, has_damage: false, random, ids: Vec::new() });
