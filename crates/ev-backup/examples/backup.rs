@@ -66,6 +66,8 @@ fn store(name: &str, base: Option<String>) -> Work {
         files: files(name),
         base: base.map(|id| Base { id, files: files("old") }),
         has_damage: false,
+        pool: None,
+        sizes: [].into(),
     }
 }
 

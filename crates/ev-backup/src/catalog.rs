@@ -47,7 +47,8 @@ impl Snapshot {
     fn sealed(&self) -> Option<Listed> {
         let unix_ms = self.value("unix-ms")?.parse().ok()?;
         let number = self.value("number").and_then(|text| text.parse().ok()).unwrap_or_default();
-        Some(Listed { id: self.value(SEALS)?, vm: self.value("vm")?, number, unix_ms, summary: self.value("summary")? })
+        let (summary, pool) = (self.value("summary")?, self.value("pool").filter(|pool| !pool.is_empty()));
+        Some(Listed { id: self.value(SEALS)?, vm: self.value("vm")?, number, unix_ms, summary, pool, flaw: None })
     }
 }
 

@@ -77,6 +77,11 @@ pub fn explain(cause: Cause) -> &'static str {
         Cause::Full => "there is no room for more data",
         Cause::Damaged => "data in the target is missing or damaged",
         Cause::Busy => "another program has locked the repository. Try again later",
+        Cause::OtherRepository => "the target has another repository than before",
+        Cause::Unreachable => "the target can't be reached",
+        Cause::Denied => "the target has refused the request",
+        Cause::Unreadable => "a file in the target could not be read",
+        Cause::HostFull => "a disk of this host is full",
         Cause::Stalled | Cause::Other => "the work with the target has failed",
     }
 }

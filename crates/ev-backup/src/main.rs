@@ -52,10 +52,12 @@ fn work(order: Order) -> Result<Answer> {
     let restic = Restic::new(&order.target, &order.cache)?;
     match order.work {
         Work::Open { create } => open::run(&restic, create),
-        Work::Store { vm, unix_ms, summary, description, files, base, has_damage } => {
-            store::run(&restic, &store::Request { vm, unix_ms, summary, description, files, has_damage }, base.as_ref())
+        Work::Store { vm, unix_ms, summary, description, files, base, has_damage, pool, sizes } => {
+            let request = store::Request { vm, unix_ms, summary, description, files, has_damage, pool, sizes };
+            store::run(&restic, &request, base.as_ref())
         }
         Work::List => Ok(Answer::Listed(Catalog::read(&restic)?.backups())),
+        Work::Survey { .. } | Work::ReplaceKey { .. } => fail(Cause::Other, "this ev-backup does not know this work"),
         Work::Describe { id } => Ok(Manifest::load(&restic, &id)?.describe()),
         Work::Restore { id, files } => Ok(restore::run(&restic, &id, &files)?.describe()),
         Work::Extract { id, disks, file_system, paths, scratch, uid, has_kvm, into } => {

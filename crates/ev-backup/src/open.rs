@@ -11,7 +11,9 @@ pub fn run(restic: &Restic, create: bool) -> Result<Answer> {
     struct Config {
         id: String,
     }
-    let read = |is_new| restic.json(&["cat", "config"]).map(|Config { id }| Answer::Opened { repository: id, is_new });
+    let read = |is_new| {
+        restic.json(&["cat", "config"]).map(|Config { id }| Answer::Opened { repository: id, is_new, place: None })
+    };
     match read(false) {
         Err(failure) if create && failure.cause == Cause::NoRepository => {
             restic.text(&["init", "--repository-version=2"])?;

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-pub use target::Target;
+pub use target::*;
 
 /// One piece of work with one repository.
 #[derive(Clone, Serialize, Deserialize)]
@@ -43,9 +43,20 @@ pub enum Work {
         /// The pool knows of damage in the target, so the new backup is read back before it is listed.
         #[serde(default)]
         has_damage: bool,
+        /// Identifies the pool that makes the backup.
+        #[serde(default)]
+        pool: Option<String>,
+        /// The sizes that some of `files` must have. Another size fails the work before anything is sent.
+        #[serde(default)]
+        sizes: BTreeMap<String, u64>,
     },
-    /// Answer: `Listed`.
+    /// Answer: `Listed`, with only the backups that have no flaw.
     List,
+    /// Answer: `Surveyed`. If the target can't be listed or the connection fails, the work fails. The list is never shorter.
+    Survey {
+        /// Reads each file from the target. Otherwise, files that this host has read before come from its cache.
+        is_proof: bool,
+    },
     /// Answer: `Described`.
     Describe { id: String },
     /// Creates these files, sparse and durable, and checks their content. Answer: `Described`.
@@ -66,10 +77,14 @@ pub enum Work {
         has_kvm: bool,
         into: PathBuf,
     },
-    /// Deletes backups. It deletes nothing unless all of `kept` are there with all their data. Answer: `Nothing`.
+    /// Deletes the backups `ids`, with or without a flaw, and no others. Answer: `Nothing`.
+    /// It deletes nothing unless all of `kept` are there with all their data.
     Forget { ids: Vec<String>, kept: Vec<String> },
     /// Checks the structure, and reads this share of the data. Answer: `Nothing`. After damage, the next `Store` is whole.
     Verify { percent: u8 },
+    /// Makes `new` open the repository instead of the target's key. It can be cut off and repeated. Answer: `Nothing`.
+    /// If the target refuses deletions, the work fails with `Denied`, and both keys open the repository.
+    ReplaceKey { new: String },
 }
 
 /// An earlier backup, and the files that it was made of, as far as this host still has them.
@@ -81,9 +96,25 @@ pub struct Base {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Said {
-    Progress { done_bytes: u64, total_bytes: u64 },
+    Progress {
+        done_bytes: u64,
+        total_bytes: u64,
+        #[serde(default)]
+        step: Step,
+    },
     Done(Answer),
     Failed(Failure),
+}
+
+/// What the program does at the moment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    #[default]
+    Working,
+    /// It has read `done` of the target's `total` snapshot files. A backup has two.
+    Listing { done: u64, total: u64 },
+    /// It waits for another program's lock. `holder` is one short line for people.
+    Locked { holder: String },
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -91,6 +122,9 @@ pub enum Answer {
     Opened {
         repository: String,
         is_new: bool,
+        /// `None`: the target is no folder.
+        #[serde(default)]
+        place: Option<Place>,
     },
     /// `can_be_base`: the files share blocks with others, so that keeping them costs little and saves reading.
     Stored {
@@ -100,6 +134,7 @@ pub enum Answer {
         can_be_base: bool,
     },
     Listed(Vec<Listed>),
+    Surveyed(Survey),
     /// `files` has the size of each file.
     Described {
         description: String,
@@ -109,7 +144,16 @@ pub enum Answer {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Survey {
+    /// The oldest first, with and without a flaw.
+    pub backups: Vec<Listed>,
+    /// The files in the target's folder `snapshots` that exist, but could not be read or decoded.
+    pub unreadable: Vec<String>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Listed {
+    /// It stays the same after `restic copy` and `restic tag`.
     pub id: String,
     pub vm: String,
     /// Higher than that of each earlier backup of the VM in the target, whatever the clocks said.
@@ -117,6 +161,21 @@ pub struct Listed {
     pub number: u64,
     pub unix_ms: u64,
     pub summary: String,
+    /// The pool that made the backup. Release 0.2 did not record it.
+    #[serde(default)]
+    pub pool: Option<String>,
+    #[serde(default)]
+    pub flaw: Option<Flaw>,
+}
+
+/// Which of a backup's two snapshots is missing or unreadable.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Flaw {
+    /// The seal is lost, or the backup is still running, or it was interrupted. A restore works if the disks are complete.
+    /// If release 0.2 made the backup, its number is 0 and its summary is empty.
+    NoSeal,
+    /// The backup can't be restored.
+    NoDisks,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -129,9 +188,20 @@ pub struct Failure {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
     NoRepository,
+    /// The place has another repository than the expected one.
+    OtherRepository,
     WrongKey,
+    /// The server's name, the connection or TLS has failed.
+    Unreachable,
+    /// The target refuses the credentials, or it is append-only and refuses a deletion.
+    Denied,
+    /// A file is there, but reading it has failed. This does not prove damage.
+    Unreadable,
     Stalled,
+    /// The target is full.
     Full,
+    /// A disk of this host is full.
+    HostFull,
     /// The target has lost or changed data.
     Damaged,
     /// Another program has locked the repository.

@@ -30,6 +30,8 @@ pub struct Request {
     pub files: BTreeMap<String, PathBuf>,
     /// The pool knows of damage in the target.
     pub has_damage: bool,
+    pub pool: Option<String>,
+    pub sizes: BTreeMap<String, u64>,
 }
 
 /// The last line of `restic backup --json`.
@@ -122,7 +124,8 @@ fn seal(restic: &Restic, request: &Request, (id, number): (&str, u64), manifest:
     fs::write(folder.join(manifest::NAME), json).context("write the manifest")?;
     let (vm, time) = (tag("vm", &request.vm), tag("unix-ms", &request.unix_ms.to_string()));
     let (number, summary) = (tag("number", &number.to_string()), tag("summary", &request.summary));
-    back_up(restic, &folder, &["--force", &tag(catalog::SEALS, id), &vm, &number, &time, &summary])
+    let pool = tag("pool", request.pool.as_deref().unwrap_or_default());
+    back_up(restic, &folder, &["--force", &tag(catalog::SEALS, id), &vm, &number, &time, &summary, &pool])
 }
 
 /// Stores the content of a folder as a snapshot.
@@ -150,6 +153,10 @@ impl Source {
             // Reading ahead would read unchanged parts.
             let _ = fadvise(&file, 0, None, Advice::Random);
             let bytes = file.seek(SeekFrom::End(0)).context(&action)?;
+            if let Some(expected) = request.sizes.get(name).filter(|expected| **expected != bytes) {
+                let text = format!("{name} has {bytes} bytes on this host, but the VM's settings say {expected}");
+                return fail(Cause::Other, format!("{text}. If the disk is growing, repeat the backup afterwards"));
+            }
             let part = Part { stamp, blake3: if bytes == 0 { hash(&[]) } else { String::new() } };
             let numbers = changes::parts_with_data(&file, bytes).context(&action)?;
             let parts = numbers.into_iter().map(|number| (number, part.clone())).collect();

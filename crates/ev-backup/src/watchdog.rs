@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use ev_backup::order::{Answer, Cause, Said};
+use ev_backup::order::{Answer, Cause, Said, Step};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::failure::{Result, fail};
@@ -94,7 +94,11 @@ fn watch(stall: Duration) {
         let done_bytes = DONE_BYTES.load(SeqCst);
         if std::mem::replace(&mut reported, done_bytes) != done_bytes {
             let _turn = SPEAKER.lock();
-            say(&Said::Progress { done_bytes, total_bytes: TOTAL_BYTES.load(SeqCst).max(done_bytes) });
+            say(&Said::Progress {
+                done_bytes,
+                total_bytes: TOTAL_BYTES.load(SeqCst).max(done_bytes),
+                step: Step::Working,
+            });
         }
     }
 }

@@ -16,3 +16,11 @@ pub struct Target {
     /// The server's lines of `known_hosts`, or the certificate of its authority as PEM.
     pub trust: Option<String>,
 }
+
+/// The file system of a target that is a folder.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+    pub device: u64,
+}

@@ -135,6 +135,8 @@ impl Place {
             files: disk(&format!("copy-{next}")),
             base: self.ids.last().map(|id| Base { id: id.clone(), files: disk(&format!("copy-{}", next - 1)) }),
             has_damage: self.has_damage,
+            pool: None,
+            sizes: BTreeMap::new(),
         }
     }
 

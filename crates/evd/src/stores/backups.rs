@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use ev_backup::order::{Answer, Cause, Failure, Order, Said};
+use ev_backup::order::{Answer, Cause, Failure, Order, Said, Step};
 use ev_storage::durable;
 use ev_vm::control_group;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -38,7 +38,7 @@ pub fn failure(text: impl std::fmt::Display) -> Failure {
 
 #[must_use]
 pub fn teller() -> Teller {
-    Arc::new(watch::Sender::new(Said::Progress { done_bytes: 0, total_bytes: 0 }))
+    Arc::new(watch::Sender::new(Said::Progress { done_bytes: 0, total_bytes: 0, step: Step::Working }))
 }
 
 impl Backups {

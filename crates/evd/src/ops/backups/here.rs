@@ -144,7 +144,8 @@ impl Worker {
         vm.taken_bytes = blocking(move || paths.values().map(taken).sum::<io::Result<u64>>()).await?;
         let description = serde_json::to_string_pretty(&vm).map_err(failure)?;
         let (vm, summary) = (vm.id.to_string(), vm.name);
-        let work = Work::Store { vm, unix_ms, summary, description, files: stored, base, has_damage };
+        let (pool, sizes) = (None, [].into());
+        let work = Work::Store { vm, unix_ms, summary, description, files: stored, base, has_damage, pool, sizes };
         // The pool deletes the snapshot when running VMs need its room. Open files would keep that room.
         tokio::select! {
             answer = self.run(work) => answer,

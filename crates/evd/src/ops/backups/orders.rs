@@ -49,7 +49,7 @@ impl From<Fault> for ApiError {
             Cause::Full => "make room, for example with ev backup-delete",
             Cause::Damaged => "ev backup-list shows the other backups, and ev backup-verify checks them",
             Cause::Busy => "repeat the command when the other program has ended",
-            Cause::Other => return error,
+            _ => return error,
         };
         error.hint(hint)
     }
@@ -102,7 +102,7 @@ pub async fn follow(
                     tokio::time::sleep(BUSY_PAUSE).await
                 }
                 Said::Failed(failure) => return Err(Fault { host: name, failure: Some(failure) }),
-                Said::Progress { done_bytes, total_bytes } => {
+                Said::Progress { done_bytes, total_bytes, .. } => {
                     let text = format!("{name} is working with the target");
                     call.member.live.works(scope, Progress { done_bytes, total_bytes, left_s: None, text });
                 }

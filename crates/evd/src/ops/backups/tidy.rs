@@ -94,7 +94,7 @@ pub async fn relist(call: &Call, target: &str) -> Result<(), ApiError> {
     let (before, access) = (call.state(), access(call, target)?);
     let answer = follow(call, call.member.host, Uuid::new_v4(), &access, BackupTask::Plain(Work::List)).await?;
     let Answer::Listed(listed) = answer else { return Err(unexpected()) };
-    let found = |Listed { id, vm, number, unix_ms, summary }: Listed| {
+    let found = |Listed { id, vm, number, unix_ms, summary, .. }: Listed| {
         let vm = VmId(vm.parse().ok()?);
         let name = if check_name(&summary).is_ok() { summary } else { vm.to_string() };
         Some((BackupId(id), Backup { number, ..Backup::found(vm, name, target.to_owned(), unix_ms) }))
