@@ -6,6 +6,7 @@
 pub mod checkpoint_stream;
 pub mod image_header;
 pub mod link_frames;
+pub mod location;
 pub mod metadata;
 pub mod nbd;
 pub mod ova_ovf;
@@ -65,5 +66,6 @@ mod tests {
         check("metadata", metadata::run, &metadata::seeds());
         check("image_header", image_header::run, &image_header::seeds());
         check("ova_ovf", ova_ovf::run, &ova_ovf::seeds());
+        check("location", location::run, &location::seeds());
     }
 }

@@ -105,7 +105,8 @@ impl Worker {
         let stall_s = if matches!(work, Work::Open { .. }) { OPEN_STALL_S } else { STALL_S };
         let cache = self.app.config.state_dir.join("backup-cache");
         tokio::fs::create_dir_all(&cache).await.map_err(|error| failure(format!("{}: {error}", cache.display())))?;
-        let order = Order { target: Target { location, key, user, secret, trust }, cache, stall_s, work };
+        let target = Target { location, key, user, secret, trust, ..Target::default() };
+        let order = Order { target, cache, stall_s, work };
         Box::pin(run(&order, &self.tell, self.app.control_group.as_deref())).await
     }
 
