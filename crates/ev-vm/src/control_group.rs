@@ -39,6 +39,12 @@ const PROCESSOR_WEIGHT: u64 = 100;
 const WEIGHT_MAX: u64 = 10_000;
 /// The share of all backups. It is small, but a backup must also end on a host that is never idle.
 const BACKUP_WEIGHT: u64 = 20;
+/// All backups together get one part in so many of the host's memory, but at least [`BACKUP_MEMORY_MIN_BYTES`]. restic keeps a target's
+/// index in memory, and a hostile target can send an answer of any length. At the limit, Linux ends the largest process of the group.
+const BACKUP_MEMORY_PART: u64 = 4;
+const BACKUP_MEMORY_MIN_BYTES: u64 = 4 << 30;
+/// Most processes and threads of all backups. At the limit, a work fails.
+const BACKUP_PROCESSES_MAX: u64 = 4096;
 
 /// Why QEMUs get no control groups.
 #[derive(Debug, thiserror::Error)]
@@ -150,6 +156,7 @@ pub fn prepare(parent: &Path) -> Result<(), ControlGroupError> {
 }
 
 /// Moves a process that works on backups below `parent`. In the group of evd it would go before all guests, whatever its priority.
+/// Also limits the memory and the processes of all backups.
 ///
 /// # Errors
 /// `parent` is not prepared, or the process has ended.
@@ -157,7 +164,16 @@ pub fn put_behind_guests(parent: &Path, process: u32) -> io::Result<()> {
     let group = parent.join(BACKUPS);
     make(&group)?;
     write(&group, "cpu.weight", &BACKUP_WEIGHT.to_string())?;
+    write(&group, "memory.max", &backup_memory_max_bytes(&fs::read_to_string("/proc/meminfo")?).to_string())?;
+    write(&group, "pids.max", &BACKUP_PROCESSES_MAX.to_string())?;
     write(&group, "cgroup.procs", &process.to_string())
+}
+
+/// `memory` is the text of `/proc/meminfo`.
+fn backup_memory_max_bytes(memory: &str) -> u64 {
+    let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next());
+    let total_kib: u64 = total.and_then(|number| number.parse().ok()).unwrap_or_default();
+    (total_kib * 1024 / BACKUP_MEMORY_PART).max(BACKUP_MEMORY_MIN_BYTES)
 }
 
 /// Removes the group of a VM whose QEMU has ended. One that is not there or is still in use is left alone.

@@ -157,6 +157,8 @@ fn in_the_guest() {
     put_behind_guests(parent, other).unwrap();
     assert!(fs::read_to_string(format!("/proc/{other}/cgroup")).unwrap().ends_with("/backups\n"));
     assert!(weight(&parent.join(BACKUPS)).unwrap() < weight(&parent.join("vm")).unwrap());
+    assert_eq!(count(&parent.join(BACKUPS), "memory.max", ""), BACKUP_MEMORY_MIN_BYTES);
+    assert_eq!(backup_memory_max_bytes("MemTotal:       67108864 kB\nMemFree: 1 kB\n"), 16 * GIB);
     println!("all limits hold");
 }
 
