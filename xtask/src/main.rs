@@ -25,6 +25,7 @@ mod released;
 mod repository;
 mod run;
 mod second_qemu;
+mod second_restic;
 mod setup;
 mod soak;
 mod speed;

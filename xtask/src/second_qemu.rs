@@ -12,6 +12,7 @@ use crate::run::{quiet, target};
 use crate::steps::step;
 
 const SUITE: &str = "bookworm-backports";
+const SUITES: [&str; 2] = ["bookworm", SUITE];
 /// QEMU itself first.
 const PACKAGES: [&str; 6] =
     ["qemu-system-x86", "qemu-system-common", "qemu-system-data", "qemu-utils", "seabios", "ipxe-qemu"];
@@ -41,7 +42,7 @@ fn unpack() -> Result<()> {
     if fresh.exists() {
         fs::remove_dir_all(&fresh)?;
     }
-    let options = private_apt(&fresh.join("apt"), &source)?;
+    let options = private_apt(&fresh.join("apt"), &source, &SUITES)?;
     packages::update_lists(&options)?;
     let names = PACKAGES.map(|name| available(name, &options));
     ensure!(
@@ -61,7 +62,7 @@ fn unpack() -> Result<()> {
 /// Downloads the packages that take the system in `root` to this QEMU.
 pub fn download_for(root: &Path, into: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let mut options = private_apt(scratch.path(), &debian_source()?)?;
+    let mut options = private_apt(scratch.path(), &debian_source()?, &SUITES)?;
     options.push(format!("--option=Dir::State::Status={}", root.join("var/lib/dpkg/status").display()));
     packages::update_lists(&options)?;
     let mut download = Command::new("apt-get");
@@ -79,7 +80,7 @@ fn available(name: &str, options: &[String]) -> String {
 }
 
 /// The address of the Debian archive that this machine installs from.
-fn debian_source() -> Result<String> {
+pub fn debian_source() -> Result<String> {
     let targets = quiet(Command::new("apt-get").args([
         "indextargets",
         "--format",
@@ -92,17 +93,17 @@ fn debian_source() -> Result<String> {
             _ => None,
         }
     });
-    uri.context("the tests need QEMU 10.0 from Debian 12's backports: add a package source for bookworm in /etc/apt")
+    uri.context("the tests need packages from Debian's archive: add a package source for bookworm in /etc/apt")
 }
 
 /// Apt's options for lists of its own, so that the machine's set-up stays as it is.
-fn private_apt(folder: &Path, source: &str) -> Result<Vec<String>> {
+pub fn private_apt(folder: &Path, source: &str, suites: &[&str]) -> Result<Vec<String>> {
     for name in ["lists/partial", "cache/archives/partial"] {
         fs::create_dir_all(folder.join(name))?;
     }
     let list = folder.join("sources.list");
-    let lines =
-        format!("deb [signed-by={KEYRING}] {source} bookworm main\ndeb [signed-by={KEYRING}] {source} {SUITE} main\n");
+    let lines: String =
+        suites.iter().map(|suite| format!("deb [signed-by={KEYRING}] {source} {suite} main\n")).collect();
     fs::write(&list, lines).with_context(|| format!("writing {}", list.display()))?;
     let option = |name: &str, path: &Path| format!("--option={name}={}", path.display());
     Ok(vec![

@@ -6,7 +6,7 @@ use anyhow::{Result, bail, ensure};
 
 use crate::run::{cargo, quiet, target};
 use crate::steps::step;
-use crate::{boot_loaders, console, net_snmp, packages, prometheus, second_qemu, typescript};
+use crate::{boot_loaders, console, net_snmp, packages, prometheus, second_qemu, second_restic, typescript};
 
 /// Packages for a lab with the tiny guest.
 const OF_LAB: [&str; 10] = [
@@ -88,6 +88,7 @@ pub fn for_tests() -> Result<()> {
     run()?;
     install_tool("cargo-nextest", NEXTEST)?;
     second_qemu::ensure()?;
+    second_restic::ensure()?;
     boot_loaders::ensure()?;
     net_snmp::ensure()?;
     prometheus::ensure()?;

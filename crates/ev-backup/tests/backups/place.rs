@@ -26,11 +26,20 @@ pub struct Place {
 }
 
 /// Runs a test in namespaces of its own, for mounts and for the network.
+///
+/// It runs with the restic of Debian 12, and then with that of Debian 13. `EVENKEEL_RESTIC=12` or `13` selects one.
 pub fn with_place(test: impl FnOnce(Place)) {
     if !ev_testkit::is_second_run() {
         let script = "truncate -s 4G image; mkfs.xfs -q -m reflink=1 image; mkdir 'x fs'; mount -o loop image 'x fs'; \
                       cd 'x fs'; unshare --net \"$@\"";
-        return ev_testkit::run_again(tempfile::tempdir().unwrap().path(), script);
+        let newer = format!("mount --bind '{}' \"$(command -v restic)\"", newer_restic().display());
+        let all = [("12", "true"), ("13", newer.as_str())];
+        let chosen = std::env::var("EVENKEEL_RESTIC").ok();
+        let chosen = chosen.map(|debian| all.into_iter().find(|one| one.0 == debian).expect("it is 12 or 13"));
+        for (_, choice) in chosen.map_or(all.to_vec(), |one| vec![one]) {
+            ev_testkit::run_again(tempfile::tempdir().unwrap().path(), &format!("{choice}; restic version; {script}"));
+        }
+        return;
     }
     shell("ip link set lo up; truncate -s 33555000 disk");
     let seed = std::env::var("EVENKEEL_SEED").unwrap_or_else(|_| std::process::id().to_string());
@@ -40,6 +49,17 @@ pub fn with_place(test: impl FnOnce(Place)) {
     let random = blake3::Hasher::new().update(seed.as_bytes()).finalize_xof();
     let stall_s = ev_pace::deadline(Duration::from_secs(60)).as_secs();
     test(Place { target, stall_s, has_damage: false, random, ids: Vec::new() });
+}
+
+fn newer_restic() -> PathBuf {
+    let program = std::env::current_exe().unwrap();
+    let mut places = program.ancestors().map(|folder| folder.join("restic-of-debian-13/usr/bin/restic"));
+    places.find(|path| path.exists()).expect("the restic of Debian 13 is missing: run `cargo xtask setup`")
+}
+
+/// The command that writes files of a repository without restic.
+pub fn craft(folder: &str) -> String {
+    format!("python3 '{}/tests/backups/craft.py' '{folder}'", env!("CARGO_MANIFEST_DIR"))
 }
 
 pub fn path(name: &str) -> PathBuf {
@@ -104,9 +124,18 @@ impl Place {
         self.start(work).outcome()
     }
 
+    /// Makes the repository. In a folder it gets a cheap key file, which saves half a second in each call of restic.
+    pub fn create(&self) {
+        if self.target.location.starts_with('/') {
+            shell(&format!("{} repository '{KEY}'", craft(&self.target.location)));
+        } else {
+            assert!(matches!(self.run(Work::Open { create: true }), Ok(Answer::Opened { is_new: true, .. })));
+        }
+    }
+
     /// Makes the repository, and a first backup of 12 MiB.
     pub fn begin(&mut self) {
-        assert!(matches!(self.run(Work::Open { create: true }), Ok(Answer::Opened { is_new: true, .. })));
+        self.create();
         self.write(0, 12 * MIB);
         self.store().unwrap();
     }
