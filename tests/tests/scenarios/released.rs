@@ -6,9 +6,13 @@ use std::process::{Command, Stdio};
 use ev_tests::programs;
 use serde_json::Value;
 
-const COMMANDS: [&str; 2] =
-    [include_str!("../../compat/0.1/commands.txt"), include_str!("../../compat/68627d6/commands.txt")];
-const RELEASED_API: &str = include_str!("../../compat/68627d6/openapi.json");
+const COMMANDS: [&str; 3] = [
+    include_str!("../../compat/0.1/commands.txt"),
+    include_str!("../../compat/68627d6/commands.txt"),
+    include_str!("../../compat/cae0c16/commands.txt"),
+];
+const RELEASED_APIS: [&str; 2] =
+    [include_str!("../../compat/68627d6/openapi.json"), include_str!("../../compat/cae0c16/openapi.json")];
 /// A test of `ev-api` keeps this file equal to what the program serves.
 const API: &str = include_str!("../../../crates/ev-api/openapi.json");
 
@@ -103,7 +107,11 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 
 #[test]
 fn each_route_and_json_field_of_the_release_still_exists_and_no_request_needs_more() {
-    let [released, present]: [Value; 2] = [RELEASED_API, API].map(|text| serde_json::from_str(text).unwrap());
+    RELEASED_APIS.into_iter().for_each(compare_with);
+}
+
+fn compare_with(released: &str) {
+    let [released, present]: [Value; 2] = [released, API].map(|text| serde_json::from_str(text).unwrap());
     let released = Facts::of(&released, None);
     let present = Facts::of(&present, Some(&released.all));
     assert!(released.all.len() > 3_000, "{}", released.all.len());
