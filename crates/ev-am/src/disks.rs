@@ -3,6 +3,7 @@
 mod change;
 mod grow;
 mod missing;
+mod prepared;
 mod restore;
 mod witness;
 
@@ -44,6 +45,7 @@ pub struct Disks {
     qemu_user: QemuUser,
     /// The history that the disks began when they last got the content of a snapshot.
     restored: Generation,
+    prepared: prepared::Prepared,
     /// Removed disks whose files this process has deleted, or is deleting.
     deleted: BTreeSet<DiskId>,
     /// Threads that delete the files of disks at these places. They do so by name, so no new disk gets these names meanwhile.
@@ -100,6 +102,7 @@ impl Disks {
             events,
             qemu_user: config::qemu_user(config),
             restored: restore::read(config),
+            prepared: prepared::Prepared::default(),
             deleted: BTreeSet::new(),
             deleting: Vec::new(),
         };
@@ -252,6 +255,10 @@ impl Disks {
         }
         self.have_gone_back();
         self.reopen_restored();
+        // The restore has ended without them, for example while this host was cut off.
+        if vm.authority.power != ev_core::authority::Power::Off && self.prepared.may_have_files() {
+            self.discard_prepared();
+        }
         let mut wishes = Vec::new();
         self.follow(vm);
         let has_lost_disk = missing::has_lost_disk(&self.slots, &vm.authority, self.host);

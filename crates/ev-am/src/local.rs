@@ -32,7 +32,9 @@ impl LocalHandler for Handler {
     fn call(&self, call: AmCall) -> std::pin::Pin<Box<dyn Future<Output = AmAnswer> + Send + '_>> {
         let limit = match call {
             AmCall::Snapshot { .. } => SNAPSHOT_TIME_MAX,
-            AmCall::SnapshotDelete { .. } | AmCall::SnapshotRestore { .. } => COPYING_TIME_MAX,
+            AmCall::SnapshotDelete { .. } | AmCall::SnapshotRestore { .. } | AmCall::SnapshotPrepare { .. } => {
+                COPYING_TIME_MAX
+            }
             AmCall::Reload
             | AmCall::Vm(_)
             | AmCall::Status

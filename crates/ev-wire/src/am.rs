@@ -150,6 +150,8 @@ pub enum AmCall {
     SnapshotDelete { id: SnapshotId },
     /// Give this host's replicas the content of a snapshot. The guest is off. Can be repeated.
     SnapshotRestore { id: SnapshotId },
+    /// Make the files for `SnapshotRestore` beside the replicas, and change no replica. `None`: remove such files. From feature level 10.
+    SnapshotPrepare { id: Option<SnapshotId> },
     /// The host reaches the network in another way: tell switches and neighbours where the guest is.
     Announce,
     /// Change a device of the guest.

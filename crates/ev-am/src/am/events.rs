@@ -305,6 +305,10 @@ impl Am {
                 self.restore_snapshot(id, answer);
                 return Stay::Yes;
             }
+            AmCall::SnapshotPrepare { id } => {
+                self.prepare_restore(id, answer);
+                return Stay::Yes;
+            }
             AmCall::Device(order) => {
                 self.on_device(order, answer);
                 return Stay::Yes;

@@ -69,6 +69,28 @@ impl Am {
         });
     }
 
+    pub(super) fn prepare_restore(&mut self, id: Option<SnapshotId>, caller: Caller) {
+        // The files belong to that work now. Its caller repeats both requests if it has lost the answer.
+        if self.snapshots.restoring.as_ref().is_some_and(Work::is_under_way) {
+            return drop(caller.send(AmAnswer::Done));
+        }
+        let Some(id) = id else {
+            self.disks.discard_prepared();
+            return drop(caller.send(AmAnswer::Done));
+        };
+        if !self.snapshots.has(id) {
+            return refuse(caller, "this host has no complete copy of the snapshot".to_owned());
+        }
+        match self.disks.prepare_restore(id) {
+            Ok(prepared) => {
+                tokio::spawn(
+                    async move { caller.send(prepared.await.map_or_else(AmAnswer::Refused, |()| AmAnswer::Done)) },
+                );
+            }
+            Err(why) => refuse(caller, why),
+        }
+    }
+
     pub(super) fn restore_snapshot(&mut self, id: SnapshotId, caller: Caller) {
         let under_way = self.snapshots.restoring.as_ref().filter(|work| work.is_under_way());
         match under_way {

@@ -5,16 +5,16 @@
 //! which records are too old.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 
 use ev_core::ids::{Generation, SnapshotId};
 use ev_core::vm::Vm;
-use ev_mirror::Disk;
+use ev_mirror::{Disk, ReplicaOwner};
 use ev_storage::durable;
 use ev_wire::am::AmConfig;
 use tokio::sync::oneshot;
 
-use super::{Disks, Fault, State};
+use super::{Disks, Fault, State, missing};
 use crate::paths::Paths;
 
 /// Receives the result of restoring one disk.
@@ -72,12 +72,24 @@ impl Disks {
         Paths::new(&self.config.state_dir, &self.config.run_dir).restored()
     }
 
-    /// Closes all disks, and gives them the content of a snapshot and a new history. [`Self::reopen_closed`] opens them again.
+    /// Makes the files that [`Self::restore`] needs, and changes no replica.
     ///
     /// # Errors
-    /// They are in use, or the storage fails. Nothing was changed.
-    pub fn restore(&mut self, snapshot: SnapshotId, history: Generation) -> Result<Vec<Restored>, String> {
-        self.check_unused()?;
+    /// A storage is away or fails.
+    pub fn prepare_restore(
+        &mut self,
+        snapshot: SnapshotId,
+    ) -> Result<impl Future<Output = Result<(), String>> + use<>, String> {
+        self.make_folders()?;
+        Ok(self.prepared.begin(snapshot, self.slots.iter().map(|slot| slot.spec.clone()).collect()))
+    }
+
+    pub fn discard_prepared(&mut self) {
+        self.prepared.discard(self.slots.iter().map(|slot| slot.spec.clone()).collect());
+    }
+
+    /// A storage that has lost the VM's folder gets it again.
+    fn make_folders(&self) -> Result<(), String> {
         for slot in &self.slots {
             slot.location.away(&self.config).map_or(Ok(()), Err)?;
             if !slot.spec.metadata.exists() {
@@ -87,22 +99,39 @@ impl Disks {
                 made.map_err(|error| format!("cannot make the VM's folder: {error}"))?;
             }
         }
+        Ok(())
+    }
+
+    /// Closes all disks, and gives them the content of a snapshot and a new history. [`Self::reopen_closed`] opens them again.
+    ///
+    /// # Errors
+    /// They are in use, or the storage fails. Nothing was changed.
+    pub fn restore(&mut self, snapshot: SnapshotId, history: Generation) -> Result<Vec<Restored>, String> {
+        self.check_unused()?;
+        self.make_folders()?;
         let path = self.restored_path();
         durable::replace(&path, history.0.to_string().as_bytes())
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         self.restored = history;
         // One after the other, since most of them have the same storage.
-        let turn = Arc::new(Mutex::new(()));
+        let (is_prepared, turn) = (self.prepared.is_ready(snapshot), self.prepared.hand_over());
         let restored = self.slots.iter_mut().map(|slot| {
             let (told, restored) = oneshot::channel();
             let why = "no thread could give it the content of a snapshot: check the limits on threads".to_owned();
             let open = std::mem::replace(&mut slot.state, State::Broken { fault: Fault::Around, why });
             let (spec, turn) = (slot.spec.clone(), Arc::clone(&turn));
+            let is_lost =
+                matches!(open, State::Broken { fault: Fault::Lost, .. }) && spec.owner == ReplicaOwner::Evenkeel;
             let work = move || {
                 // Closes the files.
                 drop(open);
                 let _turn = turn.lock().unwrap_or_else(PoisonError::into_inner);
-                let outcome = Disk::restore(&spec, snapshot, history);
+                // Damaged files would stop the restore. They stay for a person to look at.
+                if is_lost {
+                    missing::put_aside(&spec);
+                }
+                let restore = if is_prepared { Disk::restore_prepared } else { Disk::restore };
+                let outcome = restore(&spec, snapshot, history);
                 let _ = told.send(outcome.map_err(|error| format!("disk {}: {error}", spec.disk)));
             };
             if let Ok(thread) = std::thread::Builder::new().name("restore".to_owned()).spawn(work) {

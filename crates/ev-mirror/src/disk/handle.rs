@@ -98,7 +98,23 @@ impl Disk {
     /// Gives a closed disk's replica the content of this host's copy of a snapshot, durably. `history` is the number of the history that begins with it: the
     /// same on all hosts, and of no record. Blocks: as long as it takes to copy the disk, if the file system cannot share blocks. Can be repeated.
     pub fn restore(spec: &DiskSpec, snapshot: SnapshotId, history: Generation) -> Result<(), RestoreError> {
-        restore::restore(spec, snapshot, history)
+        restore::restore(spec, snapshot, history, false)
+    }
+
+    /// Makes the file that will replace the replica, and changes nothing else. So the disk can be open. Blocks as [`Self::restore`] does,
+    /// but fails soon after `is_dropped` is set.
+    pub fn prepare_restore(spec: &DiskSpec, snapshot: SnapshotId, is_dropped: &AtomicBool) -> Result<(), RestoreError> {
+        restore::prepare(spec, snapshot, is_dropped)
+    }
+
+    /// [`Self::restore`] with the file that [`Self::prepare_restore`] has just made of this snapshot.
+    pub fn restore_prepared(spec: &DiskSpec, snapshot: SnapshotId, history: Generation) -> Result<(), RestoreError> {
+        restore::restore(spec, snapshot, history, true)
+    }
+
+    /// Removes the file of [`Self::prepare_restore`].
+    pub fn discard_restore(spec: &DiskSpec) -> std::io::Result<()> {
+        restore::discard(spec)
     }
 
     /// To be called for a closed disk that leaves this host. If a copy was to overwrite data of a person's and has not ended, that data is put back.

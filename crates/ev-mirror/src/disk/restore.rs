@@ -15,6 +15,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ev_engines::mirror::{Health, History, RegionMap, ReplicaInfo};
 use ev_storage::durable::sync_folder_of;
@@ -61,14 +62,44 @@ pub enum RestoreError {
     Grow(#[from] grow::GrowError),
 }
 
-/// See [`super::Disk::restore`].
-pub fn restore(spec: &DiskSpec, snapshot: SnapshotId, history: Generation) -> Result<(), RestoreError> {
+fn open_copy(spec: &DiskSpec, snapshot: SnapshotId) -> Result<(File, u64), RestoreError> {
     let path = snapshot::folder(&spec.home, snapshot).join(spec.home.file_name().unwrap_or_default());
     let copy = match File::open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Err(RestoreError::NoCopy { path }),
         copy => copy.map_err(io_error(&path))?,
     };
     let found = copy.metadata().map_err(io_error(&path))?.len();
+    Ok((copy, found))
+}
+
+/// See [`super::Disk::prepare_restore`].
+pub fn prepare(spec: &DiskSpec, snapshot: SnapshotId, is_dropped: &AtomicBool) -> Result<(), RestoreError> {
+    let (copy, found) = open_copy(spec, snapshot)?;
+    if found > spec.size_bytes {
+        return Err(RestoreError::OtherSize { found, expected: spec.size_bytes });
+    }
+    match spec.owner {
+        ReplicaOwner::Evenkeel => copy_whole(&copy, &spec.replica, spec.size_bytes, is_dropped),
+        ReplicaOwner::Person => Ok(()),
+    }
+}
+
+/// See [`super::Disk::discard_restore`].
+pub fn discard(spec: &DiskSpec) -> io::Result<()> {
+    match spec.owner {
+        ReplicaOwner::Evenkeel => remove(&beside(&spec.replica)),
+        ReplicaOwner::Person => Ok(()),
+    }
+}
+
+/// See [`super::Disk::restore`]. `is_prepared`: [`prepare`] has just succeeded for this snapshot.
+pub fn restore(
+    spec: &DiskSpec,
+    snapshot: SnapshotId,
+    history: Generation,
+    is_prepared: bool,
+) -> Result<(), RestoreError> {
+    let (copy, found) = open_copy(spec, snapshot)?;
     let mut metadata = open_metadata(spec)?;
     let old = *metadata.superblock();
     if found > old.size_bytes {
@@ -77,14 +108,15 @@ pub fn restore(spec: &DiskSpec, snapshot: SnapshotId, history: Generation) -> Re
     let restored = ReplicaInfo { health: Health::Good, history: History { current: history, bitmap_base: history } };
     if old.info == restored {
         // By an earlier call, whose answer was lost.
-        return Ok(());
+        return discard(spec).map_err(io_error(&spec.replica));
     }
     let new = match spec.owner {
         ReplicaOwner::Evenkeel => Some(beside(&spec.replica)),
         ReplicaOwner::Person => None,
     };
-    if let Some(new) = &new {
-        copy_whole(&copy, new, &spec.replica, old.size_bytes)?;
+    let is_ready = |new: &PathBuf| is_prepared && new.metadata().is_ok_and(|found| found.len() == old.size_bytes);
+    if new.as_ref().is_some_and(|new| !is_ready(new)) {
+        copy_whole(&copy, &spec.replica, old.size_bytes, &AtomicBool::new(false))?;
     }
     instance::forget(spec);
     // The old data that was kept for an unfinished copy is of no use any more.
@@ -118,7 +150,8 @@ fn open_metadata(spec: &DiskSpec) -> Result<MetadataFile, RestoreError> {
 }
 
 /// Durably, under a name that nobody looks at.
-fn copy_whole(from: &File, to: &Path, replica: &Path, size_bytes: u64) -> Result<(), RestoreError> {
+fn copy_whole(from: &File, replica: &Path, size_bytes: u64, is_dropped: &AtomicBool) -> Result<(), RestoreError> {
+    let to = &beside(replica);
     remove(to).map_err(io_error(to))?;
     let copied = File::create_new(to).and_then(|new| {
         if rustix::fs::ioctl_ficlone(&new, from).is_err() {
@@ -127,7 +160,7 @@ fn copy_whole(from: &File, to: &Path, replica: &Path, size_bytes: u64) -> Result
                 return Ok(Some(RestoreError::NoRoom { path: replica.to_owned(), needed, free }));
             }
             new.set_len(from.metadata()?.len())?;
-            copy_data(from, &new)?;
+            copy_data(from, &new, is_dropped)?;
         }
         new.set_len(size_bytes)?;
         new.sync_all()?;
@@ -142,7 +175,7 @@ fn copy_whole(from: &File, to: &Path, replica: &Path, size_bytes: u64) -> Result
 }
 
 /// Holes stay holes. The files can be on different file systems.
-fn copy_data(from: &File, to: &File) -> io::Result<()> {
+fn copy_data(from: &File, to: &File, is_dropped: &AtomicBool) -> io::Result<()> {
     let mut buffer = vec![0; PART_BYTES];
     let mut at = 0;
     loop {
@@ -152,6 +185,9 @@ fn copy_data(from: &File, to: &File) -> io::Result<()> {
         };
         let end = seek(from, SeekFrom::Hole(at))?;
         while at < end {
+            if is_dropped.load(Ordering::Relaxed) {
+                return Err(io::Error::other("the copy was cancelled"));
+            }
             let bytes = part_of(&mut buffer, end - at);
             from.read_exact_at(bytes, at)?;
             write(to, bytes, at)?;
