@@ -101,7 +101,8 @@ fn a_job_for_a_disk_on_a_storage_is_read_again() {
     let disk = DiskConfig { storages: [(MemberId(1), place)].into(), ..disk(1) };
     let kind = JobKind::ChangeDevice { change: DeviceWork::AddDisk { disk, when: When::Now } };
     let object = "db01".to_owned();
-    let job = Job { kind, vm: None, object, by: None, begun_unix_ms: 5, is_begun: false, end: None };
+    let job =
+        Job { kind, vm: None, object, by: None, begun_unix_ms: 5, is_begun: false, is_cancelled: false, end: None };
     assert_eq!(serde_json::from_slice::<Job>(&serde_json::to_vec(&job).unwrap()).unwrap(), job);
 }
 

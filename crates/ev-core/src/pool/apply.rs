@@ -149,6 +149,7 @@ impl PoolState {
             Command::JobOver { number, is_done, text } => {
                 Ok(self.end_job(number, JobEnd { unix_ms, is_done, text, replaced_by: None }))
             }
+            Command::JobCancel { number } => self.cancel_job(number),
             Command::Once { key, command } => self.apply_once(unix_ms, by, key, *command),
             Command::StorageSetBack { host } => self.storage_set_back(unix_ms, host, None),
             Command::Storages { change } => self.change_storages(unix_ms, change),

@@ -8,6 +8,8 @@
 //! ```
 //! A backup is listed only after its target has all of it. It stops counting as good before its deletion begins.
 
+mod heirs;
+pub(super) mod listing;
 pub(super) mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +24,9 @@ use super::events::receivers::Sealed;
 use super::names::check_name;
 use super::refusal::Refusal;
 use super::state::PoolState;
-use crate::ids::{SnapshotId, VmId};
+use crate::features::FeatureLevel;
+use crate::ids::{HostId, SnapshotId, VmId};
+use listing::ListState;
 use work::BackupWork;
 
 /// Most targets of a pool. One more is refused.
@@ -76,12 +80,24 @@ pub struct BackupTarget {
     pub undeleted: Option<String>,
     /// The last backup of each VM, and the snapshot that it was made of. The snapshot may be gone.
     pub bases: BTreeMap<VmId, (BackupId, SnapshotId)>,
+    #[serde(default)]
+    pub list: ListState,
 }
 
 impl BackupTarget {
     fn new(access: BackupAccess, repository: String, is_key_stored: bool, checked_unix_ms: u64) -> Self {
         let (damage, trouble, undeleted, bases) = (None, None, None, BTreeMap::new());
-        Self { access, repository, is_key_stored, checked_unix_ms, damage, trouble, undeleted, bases }
+        Self {
+            access,
+            repository,
+            is_key_stored,
+            checked_unix_ms,
+            damage,
+            trouble,
+            undeleted,
+            bases,
+            list: ListState::default(),
+        }
     }
 }
 
@@ -102,6 +118,9 @@ pub struct Backup {
     /// Of a backup that was found: its place among the VM's backups, as the target has counted them.
     #[serde(default)]
     pub number: u64,
+    /// The pool that made it. Release 0.2 did not record that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
 }
 
 /// How this pool made a backup.
@@ -110,13 +129,27 @@ pub struct BackupRun {
     pub job: u64,
     pub read_bytes: u64,
     pub sent_bytes: u64,
+    /// The host whose copy of the snapshot was read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host: Option<HostId>,
 }
 
 impl Backup {
     /// A backup that a target lists.
     #[must_use]
     pub fn found(vm: VmId, vm_name: String, target: String, unix_ms: u64) -> Self {
-        Self { vm, vm_name, target, unix_ms, schedule: None, damaged: None, is_leaving: false, run: None, number: 0 }
+        Self {
+            vm,
+            vm_name,
+            target,
+            unix_ms,
+            schedule: None,
+            damaged: None,
+            is_leaving: false,
+            run: None,
+            number: 0,
+            pool: None,
+        }
     }
 
     #[must_use]
@@ -189,6 +222,24 @@ pub enum BackupChange {
     Gone {
         ids: Vec<BackupId>,
     },
+    /// A listing has ended. It could not read this number of files.
+    Listed {
+        unreadable: usize,
+    },
+    /// The drive takes turns with others, and is not connected.
+    Away,
+}
+
+impl BackupChange {
+    /// The feature level that a member needs to apply this change.
+    pub(super) fn needs(&self) -> FeatureLevel {
+        let is_new = match self {
+            Self::Listed { .. } | Self::Away => true,
+            Self::Begin { work } => work.is_new(),
+            _ => false,
+        };
+        if is_new { FeatureLevel::SAFE_BACKUPS } else { FeatureLevel::BACKUPS }
+    }
 }
 
 /// The damage of a backup that its target no longer lists.
@@ -291,8 +342,11 @@ impl PoolState {
                 if let Some((other, _)) = self.backup_targets.iter().find(|(_, old)| old.repository == repository) {
                     return Err(Refusal::RepositoryKnown(other.clone()));
                 }
-                let new = BackupTarget::new(access, repository, is_key_stored, unix_ms);
-                self.backup_targets.insert(name, new);
+                let mut new = BackupTarget::new(access, repository, is_key_stored, unix_ms);
+                // Only a repository that existed before is added with its key.
+                new.list.is_unknown = is_key_stored && self.features_at(unix_ms) >= FeatureLevel::SAFE_BACKUPS;
+                self.backup_targets.insert(name.clone(), new);
+                self.note_connected(&name);
             }
             (_, None) => return Err(Refusal::NoSuchBackupTarget(name)),
             (BackupChange::Set { access }, Some(target)) => target.access = access,
@@ -313,7 +367,14 @@ impl PoolState {
                 target.bases.retain(|vm, _| *vm != backup.vm && self.vms.contains_key(vm));
                 target.bases.extend(base.map(|base| (backup.vm, (id.clone(), base))));
                 self.backups.insert(id, backup);
+                self.note_connected(&name);
             }
+            (BackupChange::Listed { unreadable }, Some(target)) => {
+                target.trouble.take_if(|_| target.list.is_unknown);
+                target.list = ListState { unreadable, ..ListState::default() };
+                self.note_connected(&name);
+            }
+            (BackupChange::Away, Some(target)) => target.list.is_away = true,
             (BackupChange::Found { backups }, _) => {
                 for (id, backup) in backups.into_iter().take(BACKUPS_MAX.saturating_sub(self.backups.len())) {
                     self.backups.entry(id).or_insert(backup);
@@ -325,10 +386,15 @@ impl PoolState {
                 self.check_backups_can_leave(&ids, force)?;
                 self.mark_backups(&ids, |backup| backup.is_leaving = true);
             }
-            (BackupChange::Stay { ids }, _) => self.mark_backups(&ids, |backup| {
-                backup.is_leaving = false;
-                backup.damaged.take_if(|why| why.as_str() == BACKUP_VANISHED);
-            }),
+            (BackupChange::Stay { ids }, _) => {
+                let knows_flaws = self.features >= FeatureLevel::SAFE_BACKUPS;
+                self.mark_backups(&ids, |backup| {
+                    backup.is_leaving = false;
+                    backup
+                        .damaged
+                        .take_if(|why| why == BACKUP_VANISHED || (knows_flaws && listing::is_of_listing(why)));
+                });
+            }
             (BackupChange::Gone { ids }, _) => self.backups.retain(|id, one| !(one.is_leaving && ids.contains(id))),
         }
         Ok(Outcome::Done)
@@ -357,7 +423,9 @@ impl PoolState {
                 let why = backup.damaged.as_ref()?;
                 Some(format!("backup {} of {}: {why}", id.short(), backup.vm_name))
             });
-            let Some(why) = target.damage.clone().or(first) else { continue };
+            let unread = target.list.unreadable;
+            let unread = (unread > 0).then(|| format!("files that can't be read, and may belong to backups: {unread}"));
+            let Some(why) = target.damage.clone().or(first).or(unread) else { continue };
             let good = its().filter(|(_, backup)| backup.is_good()).count();
             let mut kept = format!("{good} of {} backups", its().count());
             if target.damage.is_some() {

@@ -412,6 +412,10 @@ pub enum Command {
         is_done: bool,
         text: String,
     },
+    /// Asks the pool master to stop a job at its next safe point.
+    JobCancel {
+        number: u64,
+    },
     /// Carries out a command, unless one with the same key was.
     Once {
         key: String,
@@ -478,7 +482,8 @@ impl Command {
             Self::VmDevices { devices, .. } if devices.are_extra() => FeatureLevel::EXTRA_DEVICES,
             Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
-            Self::Backups { .. } => FeatureLevel::BACKUPS,
+            Self::Backups { change, .. } => change.needs(),
+            Self::JobCancel { .. } => FeatureLevel::SAFE_BACKUPS,
             Self::VmHardware { change, .. } => change.needs(),
             Self::VmAuthority { change, .. } => change.needs(),
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,
@@ -490,6 +495,7 @@ impl Command {
             Self::MemberReturn { .. } => FeatureLevel::ISOLATION,
             Self::VmFirmwareDisk { .. } => FeatureLevel::FIRMWARE_DISKS,
             Self::StorageMark { .. } | Self::StorageSetBack { .. } => FeatureLevel::STORAGE_MARKS,
+            Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,
             Self::Storages { .. } => FeatureLevel::STORAGES,
             Self::VmBoot { .. } => FeatureLevel::BOOT_CHOICE,
             Self::MemberKey { .. } | Self::KeysRenewed { .. } => FeatureLevel::KNOWN_KEYS,

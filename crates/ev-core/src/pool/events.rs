@@ -243,6 +243,7 @@ impl PoolState {
             | Command::Job { begin: None, .. }
             | Command::JobStep { command: None, .. }
             | Command::JobOver { .. }
+            | Command::JobCancel { .. }
             | Command::ImageJob { .. }
             | Command::AlertRaise { .. }
             | Command::AlertClear { .. }

@@ -205,6 +205,9 @@ pub(crate) fn add_backup(
         let access = BackupAccess { location: format!("/mnt/{target}"), key, user: None, secret: None, trust: None };
         let add = BackupChange::Add { access, repository: target.to_owned(), is_key_stored: true };
         state.change_backups(unix_ms, None, target.to_owned(), add).expect("a new target");
+        state
+            .change_backups(unix_ms, None, target.to_owned(), BackupChange::Listed { unreadable: 0 })
+            .expect("it exists");
     }
     let id = BackupId(format!("{target}-{vm}-{unix_ms}-{}", state.backups.len()));
     let found = Backup::found(vm_id(vm), format!("vm{vm}"), target.to_owned(), unix_ms);

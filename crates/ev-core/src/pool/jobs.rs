@@ -38,6 +38,9 @@ pub struct Job {
     /// The change of the pool state that brings it about is made. Nobody makes it again.
     #[serde(default)]
     pub is_begun: bool,
+    /// A person has cancelled it. It stays open until its work has stopped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cancelled: bool,
     /// `None`: it is under way.
     pub end: Option<JobEnd>,
 }
@@ -199,6 +202,15 @@ impl JobKind {
         }
     }
 
+    /// Whether `ev job-cancel` stops it.
+    #[must_use]
+    pub fn can_be_cancelled(&self) -> bool {
+        matches!(
+            self,
+            Self::Backup { .. } | Self::BackupWork { .. } | Self::RevertToSnapshot { .. } | Self::Drill { .. }
+        )
+    }
+
     /// Whether the VM loses a disk.
     #[must_use]
     pub fn removes_disk(&self) -> bool {
@@ -270,6 +282,25 @@ impl PoolState {
         self.open_jobs().find(|(_, job)| restores(&job.kind) && job.vm.is_some_and(is_there))
     }
 
+    /// # Errors
+    /// A job is restoring the VM's disks. It would replace whatever a guest writes meanwhile.
+    pub fn check_not_held(&self, vm: VmId) -> Result<(), Refusal> {
+        let holder = self.open_jobs().find(|(_, job)| job.vm == Some(vm) && job.kind.reverts_to().is_some());
+        match holder.filter(|_| self.features >= FeatureLevel::SAFE_BACKUPS) {
+            Some((job, Job { object, .. })) => Err(Refusal::Restoring { vm: object.clone(), job }),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn cancel_job(&mut self, number: u64) -> Result<Outcome, Refusal> {
+        let job = self.jobs.get_mut(&number).filter(|job| job.end.is_none()).ok_or(Refusal::JobIsOver(number))?;
+        if !job.kind.can_be_cancelled() {
+            return Err(Refusal::CannotCancel { job: number, what: job.kind.to_string() });
+        }
+        job.is_cancelled = true;
+        Ok(Outcome::Done)
+    }
+
     /// Carries out the command that brings a job about, if there is one, and keeps the job.
     pub(super) fn begin_job(
         &mut self,
@@ -290,6 +321,9 @@ impl PoolState {
         }
         if kind.removes_disk() || kind.grows_disk() {
             self.check_snapshots_saved(vm)?;
+        }
+        if kind.reverts_to().is_some() || matches!(kind, JobKind::Start) {
+            self.check_not_held(vm)?;
         }
         if let JobKind::Backup { target, .. } = &kind {
             self.check_new_backup(target)?;
@@ -328,13 +362,31 @@ impl PoolState {
         let object = format!("image {name}");
         let kind = JobKind::ConvertImage { image, host };
         let by = by.cloned();
-        Ok(self.keep_job(Job { kind, vm: None, object, by, begun_unix_ms: unix_ms, is_begun: false, end: None }))
+        Ok(self.keep_job(Job {
+            kind,
+            vm: None,
+            object,
+            by,
+            begun_unix_ms: unix_ms,
+            is_begun: false,
+            is_cancelled: false,
+            end: None,
+        }))
     }
 
     /// Keeps a job for a host or for the pool. The step that ends the work also ends the job.
     pub(super) fn begin_own_job(&mut self, unix_ms: u64, by: Option<&Author>, kind: JobKind, object: String) -> u64 {
         let (number, by) = (self.number_of_next_job(), by.cloned());
-        self.keep_job(Job { kind, vm: None, object, by, begun_unix_ms: unix_ms, is_begun: true, end: None });
+        self.keep_job(Job {
+            kind,
+            vm: None,
+            object,
+            by,
+            begun_unix_ms: unix_ms,
+            is_begun: true,
+            is_cancelled: false,
+            end: None,
+        });
         number
     }
 
@@ -372,7 +424,16 @@ impl PoolState {
         for old in self.jobs.values_mut().filter(|old| old.end.is_none() && old.vm == vm && kind.replaces(&old.kind)) {
             old.end = Some(JobEnd { unix_ms, is_done: false, text: text.clone(), replaced_by: Some(next) });
         }
-        Ok(self.keep_job(Job { kind, vm, object, by, begun_unix_ms: unix_ms, is_begun, end: None }))
+        Ok(self.keep_job(Job {
+            kind,
+            vm,
+            object,
+            by,
+            begun_unix_ms: unix_ms,
+            is_begun,
+            is_cancelled: false,
+            end: None,
+        }))
     }
 
     fn number_of_next_job(&self) -> u64 {

@@ -55,7 +55,8 @@ pub use access::users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_
 pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use author::Author;
-pub use backups::work::{BackupWork, backup_snapshot_name};
+pub use backups::listing::{BACKUP_UNSEALED, Flaw, ListState, Listing};
+pub use backups::work::{BackupWork, Consent, backup_snapshot_name};
 pub use backups::{
     BACKUP_TARGETS_MAX, BACKUP_VANISHED, BACKUPS_MAX, Backup, BackupAccess, BackupChange, BackupId, BackupRun,
     BackupTarget,

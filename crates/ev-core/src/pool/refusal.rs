@@ -80,6 +80,22 @@ pub enum Refusal {
     DoneBefore { job: Option<u64> },
     #[error("job {0} is over: ev job-show {0} says how it ended")]
     JobIsOver(u64),
+    #[error("job {job} ({what}) can't be cancelled: ev job-cancel stops only backups, checks, restores and drills")]
+    CannotCancel { job: u64, what: String },
+    #[error(
+        "job {job} is restoring the disks of {vm}: wait for it (ev job-show {job} --wait), or cancel it (ev job-cancel {job})"
+    )]
+    Restoring { vm: String, job: u64 },
+    #[error(
+        "the backups in {0} are unknown, because the target has not been listed yet: ev job-list shows the progress. If that job has \
+         failed, repeat it: ev backup-verify {0} --percent 0 --wait"
+    )]
+    BackupsUnknown(String),
+    #[error(
+        "the storage {storage} has the only copy of disks of {vms}: mount its earlier drive. If that drive is lost, add --disks-are-lost, \
+         and then restore backups (ev backup-restore --over --give-up-present)"
+    )]
+    OnlyCopyOnStorage { storage: String, vms: String },
     #[error("a drill is under way: wait for it (ev job-show {0} --wait), or stop it (ev drill --cancel)")]
     DrillRuns(u64),
     #[error("the key of a request has at most {0} bytes: give a shorter one")]

@@ -8,6 +8,7 @@ pub(super) mod deleted;
 
 pub(super) mod moves;
 
+mod reverts;
 pub(super) mod snapshots;
 
 pub(super) mod hardware;
@@ -36,7 +37,7 @@ use crate::vm::{
     SECTOR_BYTES, Vm, VmConfig,
 };
 use hardware::Applied;
-use snapshots::check_not_reverting;
+use reverts::check_not_reverting;
 
 /// Most VMs of a pool; one more is refused. Each has a TCP port for its AMs.
 pub const VMS_MAX: usize = 1_000;
@@ -229,6 +230,9 @@ impl PoolState {
     }
 
     pub(super) fn desire(&mut self, id: VmId, desired: Desired) -> Result<Outcome, Refusal> {
+        if desired == Desired::Running {
+            self.check_not_held(id)?;
+        }
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
         if matches!(desired, Desired::Reboot | Desired::ForceReboot) && vm.authority.power == Power::Off {
             return Err(Refusal::NotRunning);
@@ -292,6 +296,9 @@ impl PoolState {
         change: &AuthorityChange,
     ) -> Result<Outcome, Refusal> {
         self.check_relied_on(change)?;
+        if matches!(change, AuthorityChange::Start { .. }) {
+            self.check_not_held(id)?;
+        }
         let fills_snapshot = self.check_snapshots_saved(id).is_err();
         let at = Applied { unix_ms, features: self.features_at(unix_ms) };
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;

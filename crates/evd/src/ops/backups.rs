@@ -119,10 +119,11 @@ pub fn carry_out<'a>(
                 BackupWork::Delete { id, force } => {
                     tidy::delete(call, target, vec![id.clone()], *force).await.map(|()| "it is deleted".to_owned())
                 }
-                BackupWork::NewVm { id, host, vm, name } => {
+                BackupWork::List => tidy::relist(call, target).await.map(|()| "it is listed".to_owned()),
+                BackupWork::NewVm { id, host, vm, name, .. } => {
                     Box::pin(restore::new_vm(call, (job, id, *host), *vm, name)).await
                 }
-                BackupWork::Over { id, host, vm, snapshot } => {
+                BackupWork::Over { id, host, vm, snapshot, .. } => {
                     return Box::pin(restore::over(call, (job, id, *host), *vm, *snapshot)).await.map(|()| None);
                 }
                 BackupWork::Files { id, host, file_system, paths } => {

@@ -62,7 +62,7 @@ impl Master {
 
     /// A guest that is off and wished to run starts where it ran last, or at once on the other host if that one is away.
     fn start_of(&mut self, now: Instant, vm: &Vm, state: &PoolState) -> Option<AuthorityChange> {
-        let is_wanted = !vm.desired.is_off() && vm.reverting.is_none();
+        let is_wanted = !vm.desired.is_off() && vm.reverting.is_none() && state.check_not_held(vm.id).is_ok();
         if !is_wanted || self.must_wait(now, vm, state) {
             return None;
         }

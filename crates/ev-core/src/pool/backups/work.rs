@@ -1,21 +1,21 @@
 //! Decides when and where the jobs of backups run, and which snapshots they still need.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use super::{BACKUP_VANISHED, Backup, BackupChange, BackupId};
-use crate::ids::{HostId, SnapshotId, VmId};
+use super::{BackupChange, BackupId};
+use crate::features::FeatureLevel;
+use crate::ids::{DiskId, HostId, SnapshotId, VmId};
 use crate::pool::author::Author;
 use crate::pool::command::{Command, Outcome};
 use crate::pool::jobs::{Job, JobKind};
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 use crate::pool::vms::snapshots::{Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding};
-use crate::vm::VmConfig;
+use crate::vm::{Vm, VmConfig};
 
 /// The pool checks each target this often.
 const CHECK_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
@@ -23,34 +23,68 @@ const CHECK_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
 const CHECK_AGAIN_MS: u64 = 6 * 3_600_000;
 /// The share of the data that a regular check reads.
 const CHECK_PERCENT: u8 = 10;
-/// Most backups in one command. More take several commands.
-const IN_COMMAND_MAX: usize = 200;
 
 /// A job with the backups of a target. `host` gets the restored disks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[serde(rename_all = "kebab-case")]
 pub enum BackupWork {
+    #[display("list the backups")]
+    List,
     #[display("check the backups")]
     Verify { percent: u8 },
     #[display("delete the backup {}", id.short())]
     Delete { id: BackupId, force: bool },
     #[display("make the VM {name} from the backup {}", id.short())]
-    NewVm { id: BackupId, host: HostId, vm: VmId, name: String },
+    NewVm {
+        id: BackupId,
+        host: HostId,
+        vm: VmId,
+        name: String,
+        /// Labels give rights, and the caller may not give any.
+        #[serde(default)]
+        without_labels: bool,
+    },
     /// The backup becomes `snapshot`, and the VM goes back to that snapshot.
     #[display("restore the backup {}", id.short())]
-    Over { id: BackupId, host: HostId, vm: VmId, snapshot: SnapshotId },
+    Over {
+        id: BackupId,
+        host: HostId,
+        vm: VmId,
+        snapshot: SnapshotId,
+        #[serde(default)]
+        consent: Consent,
+    },
     #[display("read files from the backup {}", id.short())]
     Files { id: BackupId, host: HostId, file_system: Option<String>, paths: Vec<String> },
 }
 
+/// What a person has agreed to lose in a restore over a VM.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Consent {
+    /// No snapshot keeps the present content of the disks.
+    pub gives_up_present: bool,
+    /// These disks get the backup's content, although the backup is of other disks.
+    pub other_disks: BTreeSet<DiskId>,
+}
+
 impl BackupWork {
+    /// Whether release 0.2 would misread it.
+    pub(super) fn is_new(&self) -> bool {
+        match self {
+            Self::List | Self::NewVm { without_labels: true, .. } => true,
+            Self::Over { consent, .. } => *consent != Consent::default(),
+            _ => false,
+        }
+    }
+
     /// The backup that the job reads, and the host that reads it.
     fn reads(&self) -> Option<(&BackupId, HostId)> {
         match self {
             Self::NewVm { id, host, .. } | Self::Over { id, host, .. } | Self::Files { id, host, .. } => {
                 Some((id, *host))
             }
-            Self::Verify { .. } | Self::Delete { .. } => None,
+            Self::List | Self::Verify { .. } | Self::Delete { .. } => None,
         }
     }
 }
@@ -92,10 +126,11 @@ impl PoolState {
         ids.iter().filter(is_spare).cloned().collect()
     }
 
-    fn job_that_checks(&self, target: &str) -> Option<u64> {
-        let found =
-            self.backup_works().find(|(_, of, work)| *of == target && matches!(work, BackupWork::Verify { .. }));
-        found.map(|(number, ..)| number)
+    /// The open job that lists or checks this target.
+    #[must_use]
+    pub fn job_that_checks(&self, target: &str) -> Option<u64> {
+        let lists = |work: &BackupWork| matches!(work, BackupWork::List | BackupWork::Verify { .. });
+        self.backup_works().find(|(_, of, work)| *of == target && lists(work)).map(|(number, ..)| number)
     }
 
     pub(super) fn begin_backup_work(
@@ -117,7 +152,7 @@ impl PoolState {
             self.backup_works().find(|(_, _, other)| is_rival(other)).map(|(number, ..)| number)
         };
         let rival = match &work {
-            BackupWork::Verify { .. } => self.job_that_checks(&target),
+            BackupWork::List | BackupWork::Verify { .. } => self.job_that_checks(&target),
             BackupWork::Delete { id, force } => {
                 self.check_backups_can_leave(std::slice::from_ref(id), *force)?;
                 None
@@ -140,7 +175,16 @@ impl PoolState {
         }
         let (object, by) = (format!("backup target {target}"), by.cloned());
         let kind = JobKind::BackupWork { target, work };
-        Ok(self.keep_job(Job { kind, vm: None, object, by, begun_unix_ms: unix_ms, is_begun: false, end: None }))
+        Ok(self.keep_job(Job {
+            kind,
+            vm: None,
+            object,
+            by,
+            begun_unix_ms: unix_ms,
+            is_begun: false,
+            is_cancelled: false,
+            end: None,
+        }))
     }
 
     /// The snapshot of a VM that a backup with the disks of `then` becomes.
@@ -184,19 +228,25 @@ impl PoolState {
         self.vms.contains_key(&vm) || self.deleted.contains_key(&vm) || self.purged.contains_key(&vm)
     }
 
-    /// The earlier job that this one waits for. Each host has one queue for backups, and one for restores.
+    /// The earlier job that this one waits for. For each target, a host has one queue for backups and one for restores.
     #[must_use]
     pub fn backup_job_before(&self, number: u64) -> Option<u64> {
         let queue = |job: &Job| match &job.kind {
-            JobKind::Backup { .. } => {
+            JobKind::Backup { target, .. } => {
                 let vm = self.vms.get(&job.vm?)?;
-                Some(("backups", vm.hosts.iter().copied().min_by_key(|host| vm.authority.active == Some(*host))?))
+                Some((
+                    "backups",
+                    target.clone(),
+                    vm.hosts.iter().copied().min_by_key(|host| vm.authority.active == Some(*host))?,
+                ))
             }
-            JobKind::BackupWork { work, .. } => Some(("restores", work.reads()?.1)),
+            JobKind::BackupWork { target, work } => Some(("restores", target.clone(), work.reads()?.1)),
             _ => None,
         };
         let own = queue(self.jobs.get(&number)?)?;
-        self.open_jobs().find(|(other, job)| *other < number && queue(job) == Some(own)).map(|(other, _)| other)
+        self.open_jobs()
+            .find(|(other, job)| *other < number && queue(job).as_ref() == Some(&own))
+            .map(|(other, _)| other)
     }
 
     /// The backup that the next one of this VM is compared with, and its snapshot.
@@ -205,10 +255,27 @@ impl PoolState {
         let base = self.backup_targets.get(target)?.bases.get(&vm)?;
         let (snapshot, vm) = (self.snapshots.get(&base.1)?, self.vms.get(&vm)?);
         let is_usable = snapshot.is_complete() && snapshot.hosts.is_subset(&vm.hosts);
-        (is_usable && self.backups.get(&base.0)?.is_good()).then_some(base)
+        let mut compared = vm.config.all_disks().filter_map(|(_, disk)| self.compared.get(&disk.id));
+        let is_repaired = compared.any(|last| last.repaired_bytes > 0 && last.unix_ms >= snapshot.unix_ms);
+        (is_usable && !is_repaired && self.backups.get(&base.0)?.is_good()).then_some(base)
     }
 
-    /// Deletes the snapshots that no backup needs, and begins the checks that are due.
+    /// The base, if this host has read it. The copy of another host can have other bytes that no comparison has found yet.
+    #[must_use]
+    pub fn base_on(&self, target: &str, vm: VmId, host: HostId) -> Option<&(BackupId, SnapshotId)> {
+        let base = self.backup_base(target, vm)?;
+        let reader = self.backups.get(&base.0)?.run?.host;
+        (reader == Some(host) || self.features < FeatureLevel::SAFE_BACKUPS).then_some(base)
+    }
+
+    /// Whether the last comparison has found differences between the replicas that are not repaired.
+    #[must_use]
+    pub fn replicas_differ(&self, vm: &Vm) -> bool {
+        let mut compared = vm.config.all_disks().filter_map(|(_, disk)| self.compared.get(&disk.id));
+        vm.hosts.len() > 1 && compared.any(|last| !last.is_repaired())
+    }
+
+    /// Deletes the snapshots that no backup needs, and begins the listings and checks that are due.
     pub(crate) fn backup_chores(&self, unix_ms: u64, out: &mut Vec<Command>) {
         let is_own =
             |one: &Snapshot| one.purpose == SnapshotPurpose::Backup && one.standing != SnapshotStanding::Deleted;
@@ -222,38 +289,14 @@ impl PoolState {
         }
         for (name, target) in &self.backup_targets {
             let interval_ms = if target.trouble.is_some() { CHECK_AGAIN_MS } else { CHECK_INTERVAL_MS };
-            if unix_ms.abs_diff(target.checked_unix_ms) >= interval_ms && self.job_that_checks(name).is_none() {
-                let change = BackupChange::Begin { work: BackupWork::Verify { percent: CHECK_PERCENT } };
-                out.push(Command::Backups { target: name.clone(), change: Box::new(change) });
-            }
+            let is_due = unix_ms.abs_diff(target.checked_unix_ms) >= interval_ms;
+            let work = match (target.list.is_unknown, is_due) {
+                _ if target.list.is_away || self.job_that_checks(name).is_some() => continue,
+                (true, _) if is_due || target.trouble.is_none() => BackupWork::List,
+                (false, true) => BackupWork::Verify { percent: CHECK_PERCENT },
+                _ => continue,
+            };
+            out.push(Command::Backups { target: name.clone(), change: Box::new(BackupChange::Begin { work }) });
         }
-    }
-
-    /// The changes that make the pool's list agree with the target's. This state must be older than `listed`.
-    #[must_use]
-    pub fn backups_listed(&self, target: &str, mut listed: BTreeMap<BackupId, Backup>) -> Vec<BackupChange> {
-        let (mut stay, mut gone, mut lost) = (Vec::new(), Vec::new(), Vec::new());
-        for (id, backup) in self.backups.iter().filter(|(_, backup)| backup.target == target) {
-            match (listed.remove(id).is_some(), backup.is_leaving, backup.damaged.as_deref()) {
-                (true, true, _) | (true, _, Some(BACKUP_VANISHED)) => stay.push(id.clone()),
-                (false, true, _) => gone.push(id.clone()),
-                (false, false, None) => lost.push(id.clone()),
-                _ => {}
-            }
-        }
-        // If the list becomes full, it has the newest backups of every VM.
-        let mut found: Vec<_> = listed.into_iter().collect();
-        found.sort_by_key(|(_, backup)| Reverse(backup.order()));
-        let (mut counts, mut ranks) = (BTreeMap::<VmId, usize>::new(), BTreeMap::new());
-        for (id, backup) in &found {
-            ranks.insert(id.clone(), *counts.entry(backup.vm).and_modify(|count| *count += 1).or_default());
-        }
-        found.sort_by_key(|(id, _)| ranks[id]);
-        let vanished = |ids: &[BackupId]| BackupChange::Damaged { ids: ids.to_vec(), why: BACKUP_VANISHED.to_owned() };
-        let mut changes: Vec<_> = lost.chunks(IN_COMMAND_MAX).map(vanished).collect();
-        changes.extend(stay.chunks(IN_COMMAND_MAX).map(|ids| BackupChange::Stay { ids: ids.to_vec() }));
-        changes.extend(gone.chunks(IN_COMMAND_MAX).map(|ids| BackupChange::Gone { ids: ids.to_vec() }));
-        changes.extend(found.chunks(IN_COMMAND_MAX).map(|some| BackupChange::Found { backups: some.to_vec() }));
-        changes
     }
 }

@@ -1,12 +1,14 @@
 //! Backups: which ones stay, and which snapshots they keep.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use crate::ids::SnapshotId;
 use crate::pool::fixtures::{H1, add_backup, protected, upgraded, vm_id};
 use crate::pool::{
-    Backup, BackupChange, BackupId, BackupRun, BackupWork, Command, DrillChange, JobKind, Outcome, PoolState,
+    Backup, BackupChange, BackupId, BackupRun, BackupWork, Command, DrillChange, JobKind, Listing, Outcome, PoolState,
     SnapshotChange, SnapshotPurpose, backup_snapshot_name,
 };
 
@@ -18,6 +20,11 @@ fn chores(state: &PoolState, unix_ms: u64) -> Vec<Command> {
     let mut out = Vec::new();
     state.backup_chores(unix_ms, &mut out);
     out
+}
+
+fn listed(state: &PoolState, backups: BTreeMap<BackupId, Backup>) -> Vec<BackupChange> {
+    let backups = backups.into_iter().map(|(id, backup)| (id, (backup, None))).collect();
+    state.changes_by_listing("nas", &state.backups.keys().cloned().collect(), Listing { backups, unreadable: 0 })
 }
 
 fn begin(state: &mut PoolState) -> u64 {
@@ -36,7 +43,7 @@ fn finish(state: &mut PoolState, job: u64, unix_ms: u64) -> SnapshotId {
         state.must(Command::Snapshot { id, change });
     }
     assert!(chores(state, 0).is_empty(), "the job needs its snapshot and its base");
-    let run = Some(BackupRun { job, read_bytes: 0, sent_bytes: 0 });
+    let run = Some(BackupRun { job, read_bytes: 0, sent_bytes: 0, host: Some(H1) });
     let backup = Backup { run, ..Backup::found(vm_id(1), "vm1".to_owned(), "nas".to_owned(), unix_ms) };
     state.must(command(BackupChange::Made { id: BackupId(job.to_string()), backup, base: Some(id) }));
     state.must(Command::JobOver { number: job, is_done: true, text: String::new() });
@@ -66,9 +73,9 @@ fn one_check_begins_after_a_week_and_a_vanished_backup_is_an_alert_until_it_retu
     let (all, week_ms) = (state.backups.clone(), 7 * 24 * 3_600_000);
     state.must(chores(&state, week_ms).remove(0));
     assert!(chores(&state, week_ms).is_empty());
-    state.must(command(state.backups_listed("nas", some).remove(0)));
+    state.must(command(listed(&state, some).remove(0)));
     assert!(state.backup_alerts()[0].to_string().ends_with("Still kept: 1 of 2 backups, none of vm2"));
-    state.must(command(state.backups_listed("nas", all).remove(0)));
+    state.must(command(listed(&state, all).remove(0)));
     assert!(state.backup_alerts().is_empty());
 }
 

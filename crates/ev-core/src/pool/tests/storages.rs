@@ -94,7 +94,7 @@ fn replicas_do_not_count_in_another_folder_and_the_last_ones_are_not_given_up() 
     state.must(state.change(1, good(H2)));
     let empty = folder(2, "/srv/fast");
     state.must(state.change(1, AuthorityChange::ReplicaLost { disk: disk_id(1, 0), host: H1 }));
-    assert!(matches!(state.must_refuse(add("fast", H2, &empty)), Refusal::StorageInUse { .. }));
+    assert!(matches!(state.must_refuse(add("fast", H2, &empty)), Refusal::OnlyCopyOnStorage { .. }));
     state.must(state.change(1, good(H1)));
     state.must(add("fast", H2, &empty));
     assert_eq!(state.record(1).good[&disk_id(1, 0)], [H1].into());

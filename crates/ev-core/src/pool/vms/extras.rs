@@ -1,6 +1,6 @@
 //! Gives a VM other devices at its next start, and says which devices fit together.
 
-use super::snapshots::check_not_reverting;
+use super::reverts::check_not_reverting;
 use crate::ids::VmId;
 use crate::pool::authority;
 use crate::pool::command::Outcome;

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use super::snapshots::check_not_reverting;
+use super::reverts::check_not_reverting;
 use super::{check_disk, growth, too_many};
 use crate::authority::Power;
 use crate::features::FeatureLevel;

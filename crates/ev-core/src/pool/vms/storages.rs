@@ -35,6 +35,8 @@ pub struct Storage {
 pub enum StorageChange {
     /// Gives a storage its folder on a host. If it has one there, its disks lie in the new folder from now on.
     Add { name: String, host: HostId, folder: StorageFolder },
+    /// The same, although the old folder has the only copy of some disks. A person has declared them lost.
+    AddForLost { name: String, host: HostId, folder: StorageFolder },
     /// Removes a storage from one host, or from all. Refused while a VM has a disk there.
     Remove { name: String, host: Option<HostId> },
     /// The folders on a host show these numbers now (`set_back`).
@@ -48,7 +50,8 @@ pub enum StorageChange {
 impl PoolState {
     pub(in crate::pool) fn change_storages(&mut self, unix_ms: u64, change: StorageChange) -> Result<Outcome, Refusal> {
         match change {
-            StorageChange::Add { name, host, folder } => self.add_storage(unix_ms, name, host, folder),
+            StorageChange::Add { name, host, folder } => self.add_storage(unix_ms, name, (host, folder), false),
+            StorageChange::AddForLost { name, host, folder } => self.add_storage(unix_ms, name, (host, folder), true),
             StorageChange::Remove { name, host } => self.remove_storage(&name, host),
             StorageChange::Marks { host, marks } => Ok(self.raise_folder_marks(host, &marks)),
             StorageChange::SetBack { host, folder } => self.storage_set_back(unix_ms, host, Some(folder)),
@@ -78,8 +81,8 @@ impl PoolState {
         &mut self,
         unix_ms: u64,
         name: String,
-        host: HostId,
-        folder: StorageFolder,
+        (host, folder): (HostId, StorageFolder),
+        is_old_one_lost: bool,
     ) -> Result<Outcome, Refusal> {
         check_name(&name)?;
         if name == DEFAULT_STORAGE {
@@ -102,7 +105,11 @@ impl PoolState {
         }
         let known = self.storages.get(&name).and_then(|storage| storage.folders.get(&host));
         if let Some(old) = known.map(|known| known.id).filter(|known| *known != folder.id) {
-            self.leave_folder(unix_ms, &name, host, old)?;
+            if !is_old_one_lost {
+                self.check_copies_elsewhere(&name, host, old)?;
+            }
+            // The replicas are not in the new folder, so they no longer count.
+            self.storage_set_back(unix_ms, host, Some(old))?;
         }
         let before = self.storages.entry(name).or_default().folders.insert(host, folder.clone());
         if let Some(before) = before {
@@ -114,8 +121,8 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    /// Gives a storage another folder on a host. The replicas are not in the new folder, so they no longer count. Refused if no other host has their data.
-    fn leave_folder(&mut self, unix_ms: u64, name: &str, host: HostId, old: StorageId) -> Result<(), Refusal> {
+    /// Checks that another host has the data of each replica in this folder.
+    fn check_copies_elsewhere(&self, name: &str, host: HostId, old: StorageId) -> Result<(), Refusal> {
         let only_there = |good: &BTreeSet<HostId>| good.len() == 1 && good.contains(&host);
         let needs = |vm: &&Vm| {
             let removed = vm.removed_disks.iter().filter(|removed| !removed.is_purged).map(|removed| &removed.good);
@@ -123,9 +130,9 @@ impl PoolState {
         };
         let vms: Vec<&str> = self.all_vms().filter(needs).map(|vm| vm.name.as_str()).collect();
         if !vms.is_empty() {
-            return Err(Refusal::StorageInUse { storage: name.to_owned(), vms: vms.join(", ") });
+            return Err(Refusal::OnlyCopyOnStorage { storage: name.to_owned(), vms: vms.join(", ") });
         }
-        self.storage_set_back(unix_ms, host, Some(old)).map(drop)
+        Ok(())
     }
 
     /// Removes the folder of one host, or of all.

@@ -118,7 +118,7 @@ async fn attempt(call: &Call, asked: Asked<'_>) -> Result<Result<String, ApiErro
     if call.state().backup_target(target).map_err(refused)?.repository != before.repository {
         return refuse(ErrorCode::Conflict, format!("the target {target} was replaced"), "repeat the command");
     }
-    let (id, run) = (BackupId(id), BackupRun { job, read_bytes, sent_bytes });
+    let (id, run) = (BackupId(id), BackupRun { job, read_bytes, sent_bytes, host: None });
     let found = Backup::found(vm.id, vm.name.clone(), target.to_owned(), taken.unix_ms);
     let backup = Backup { schedule: schedule.map(str::to_owned), run: Some(run), ..found };
     change(call, target, BackupChange::Made { id: id.clone(), backup, base: can_be_base.then_some(snapshot) }).await?;

@@ -48,7 +48,12 @@ pub async fn begin_new(call: &Call, id: &str, how: BackupRestore) -> Result<Done
     };
     // With its old identity, the VM continues its backups.
     let vm = if state.has_had_vm(backup.vm) { VmId(Uuid::new_v4()) } else { backup.vm };
-    change(call, &backup.target, BackupChange::Begin { work: BackupWork::NewVm { id, host, vm, name } }).await
+    change(
+        call,
+        &backup.target,
+        BackupChange::Begin { work: BackupWork::NewVm { id, host, vm, name, without_labels: false } },
+    )
+    .await
 }
 
 pub async fn begin_all(call: &Call, target: &str) -> Result<BackupsRestoring, ApiError> {
@@ -112,7 +117,8 @@ pub async fn begin_over(call: &Call, id: &str) -> Result<Done, ApiError> {
             "restore it as a new VM (--name)",
         );
     };
-    let work = BackupWork::Over { id, host, vm: vm.id, snapshot: SnapshotId(Uuid::new_v4()) };
+    let work =
+        BackupWork::Over { id, host, vm: vm.id, snapshot: SnapshotId(Uuid::new_v4()), consent: Default::default() };
     let done = change(call, &backup.target, BackupChange::Begin { work }).await?;
     let note = format!("the present and the restored state stay as snapshots: ev snapshot-list {}", vm.name);
     Ok(Done { notes: vec![note], ..done })

@@ -3,7 +3,7 @@
 use ev_api::{ApiError, ErrorCode};
 use ev_backup::order::{Answer, Listed, Work};
 use ev_core::ids::VmId;
-use ev_core::pool::{Backup, BackupChange, BackupId, PoolState, check_name};
+use ev_core::pool::{Backup, BackupChange, BackupId, Listing, PoolState, check_name};
 use ev_core::schedules::Made;
 use uuid::Uuid;
 
@@ -97,9 +97,13 @@ pub async fn relist(call: &Call, target: &str) -> Result<(), ApiError> {
     let found = |Listed { id, vm, number, unix_ms, summary, .. }: Listed| {
         let vm = VmId(vm.parse().ok()?);
         let name = if check_name(&summary).is_ok() { summary } else { vm.to_string() };
-        Some((BackupId(id), Backup { number, ..Backup::found(vm, name, target.to_owned(), unix_ms) }))
+        Some((BackupId(id), (Backup { number, ..Backup::found(vm, name, target.to_owned(), unix_ms) }, None)))
     };
-    let changes = before.backups_listed(target, listed.into_iter().filter_map(found).collect());
+    let changes = call.state().changes_by_listing(
+        target,
+        &before.backups.keys().cloned().collect(),
+        Listing { backups: listed.into_iter().filter_map(found).collect(), unreadable: 0 },
+    );
     for one in changes {
         change(call, target, one).await?;
     }
