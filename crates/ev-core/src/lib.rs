@@ -9,6 +9,7 @@
 
 pub mod access;
 pub mod availability;
+pub mod backup_jobs;
 pub mod candidacy;
 pub mod drill;
 pub mod forecast;
