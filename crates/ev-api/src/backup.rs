@@ -12,6 +12,12 @@ pub struct BackupTargetView {
     pub location: String,
     /// A person has shown a copy of the recovery key.
     pub is_key_stored: bool,
+    /// No listing has ended since the target was added, so it can have backups that the pool does not show.
+    #[serde(default)]
+    pub is_list_unknown: bool,
+    /// The drive takes turns with others, and another one was connected when a host last looked.
+    #[serde(default)]
+    pub is_away: bool,
     /// When the last check ended, or the target was added.
     pub checked: Timestamp,
     /// What the last check found, or why it failed.
@@ -39,6 +45,9 @@ pub struct BackupTargetAdded {
     /// The recovery key of a new repository. The pool never shows it again.
     pub key: Option<String>,
     pub notes: Vec<String>,
+    /// The job that is still listing the backups of a repository that exists.
+    #[serde(default)]
+    pub job: Option<u64>,
 }
 
 /// The copy of a recovery key that a person has stored.
@@ -59,6 +68,9 @@ pub struct BackupView {
     pub schedule: Option<String>,
     /// Why it may not be restorable.
     pub damaged: Option<String>,
+    /// The name and the identity of the pool that made it. Release 0.2 did not record them.
+    #[serde(default)]
+    pub pool: Option<String>,
     /// Absent: the pool found this backup in the target.
     pub read_bytes: Option<u64>,
     pub sent_bytes: Option<u64>,
@@ -96,6 +108,23 @@ pub struct BackupRestore {
     pub name: Option<String>,
     /// Absent: the pool chooses a host.
     pub host: Option<String>,
+}
+
+/// What a restore over a VM may destroy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupOver {
+    /// No snapshot keeps the present content of the disks, for example because a drive is lost.
+    #[serde(default)]
+    pub give_up_present: bool,
+    /// The numbers of disks, with commas between them, that are overwritten although the backup is of other disks.
+    pub overwrite_disks: Option<String>,
+}
+
+/// The backups that are restored from a whole target.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupsChosen {
+    /// If several pools have made backups of a VM, this pool's newest backup is restored. Absent: the newest of all.
+    pub from_pool: Option<String>,
 }
 
 /// The jobs that restore the VMs of a target.

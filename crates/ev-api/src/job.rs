@@ -43,6 +43,11 @@ pub struct JobView {
     /// Its state is `failed` because somebody asked for something else meanwhile: the number of that job. Nothing is wrong then.
     #[serde(default)]
     pub replaced_by: Option<u64>,
+    #[serde(default)]
+    pub can_be_cancelled: bool,
+    /// A person has cancelled it. If its work was nearly complete, it can still have succeeded.
+    #[serde(default)]
+    pub is_cancelled: bool,
 }
 
 /// How far a job is.

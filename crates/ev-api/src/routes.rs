@@ -7,8 +7,8 @@ use serde_json::Value;
 use crate::VersionView;
 use crate::audit::{AuditNewest, AuditVerified, AuditView};
 use crate::backup::{
-    BackupDelete, BackupFiles, BackupMake, BackupRestore, BackupTargetAdded, BackupTargetSet, BackupTargetView,
-    BackupVerify, BackupView, BackupsRestoring, RecoveryKey,
+    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetAdded, BackupTargetSet,
+    BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, RecoveryKey,
 };
 use crate::certificate::{CertificateSet, CertificateView};
 use crate::devices::DevicesChange;
@@ -233,6 +233,8 @@ crate::routes! { documented
     ListJobs: Get "/v1/jobs" -> Vec<JobView>, See, Part, Master;
     /// Shows a job.
     ShowJob: Get "/v1/jobs/{job}" [job] -> JobView, See, Part, Master;
+    /// Cancels a backup, a listing, a check, a deletion, a restore or a drill. The job ends when its work has stopped.
+    CancelJob: Post "/v1/jobs/{job}/cancel" [job] -> Done, Operate, Part, Master;
 
     /// Lists the VMs.
     ListVms: Get "/v1/vms" -> Vec<VmView>, See, Part, Master;
@@ -336,7 +338,7 @@ crate::routes! { documented
     /// Checks the backups of a target.
     VerifyBackups: Post "/v1/backup-targets/{name}/verify" [name] (how: BackupVerify) -> Done, Operate, Pool, Master;
     /// Restores each VM of a target that the pool lacks.
-    RestoreBackups: Post "/v1/backup-targets/{name}/restore" [name] -> BackupsRestoring, Administer, Pool, Master;
+    RestoreBackups: Post "/v1/backup-targets/{name}/restore" [name] {which: BackupsChosen} -> BackupsRestoring, Administer, Pool, Master;
     /// Backs a VM up. The VM keeps running.
     MakeBackup: Post "/v1/vms/{vm}/backups" [vm] (how: BackupMake) -> Done, Operate, Vm, Master;
     /// Lists the backups, the oldest first.
@@ -346,7 +348,7 @@ crate::routes! { documented
     /// Makes a new VM from a backup.
     RestoreBackup: Post "/v1/backups/{id}/restore" [id] (how: BackupRestore) -> Done, Administer, Pool, Master;
     /// Gives the disks of a VM that is off the content of its backup. First takes a snapshot of the present state.
-    RevertToBackup: Post "/v1/backups/{id}/revert" [id] -> Done, Administer, Pool, Master;
+    RevertToBackup: Post "/v1/backups/{id}/revert" [id] {how: BackupOver} -> Done, Administer, Pool, Master;
     /// Writes files of the guest from a backup into a tar file, which is kept for an hour.
     ExtractBackupFiles: Post "/v1/backups/{id}/files" [id] (which: BackupFiles) -> Done, Administer, Pool, Master;
     /// Gives out the tar file that a job has written from a backup.

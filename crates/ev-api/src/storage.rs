@@ -31,6 +31,9 @@ pub struct StorageSet {
     /// Absent: on all hosts.
     #[serde(default)]
     pub host: Option<String>,
+    /// The earlier drive is lost for good, with the only copy of some disks. Backups can then be restored over their VMs.
+    #[serde(default)]
+    pub disks_are_lost: bool,
 }
 
 /// From which host a storage is removed.

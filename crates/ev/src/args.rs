@@ -223,6 +223,13 @@ A viewer looks. An operator does what can be undone: starts, shuts down, protect
         #[command(flatten)]
         wait: Wait,
     },
+    /// Cancel a backup, a check, a restore or a drill
+    JobCancel {
+        /// As `ev job-list` shows it
+        job: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
 
     #[command(flatten)]
     Certificate(CertificateCommand),

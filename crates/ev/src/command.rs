@@ -99,6 +99,7 @@ async fn dispatch(global: &Global, command: Command) -> Result<(), Failure> {
                 Command::PoolSet(change) => pool::set(&client, format, change).await,
                 Command::Top => top::top(&client, format).await,
                 Command::JobList => job::list(&client, format).await,
+                Command::JobCancel { job, wait } => job::cancel(&client, format, job, wait).await,
                 Command::JobShow { job, wait } => job::show(&client, format, job, wait).await,
                 Command::NotifyAdd { way } => notify::add(&client, way).await,
                 Command::NotifyList => notify::list(&client, format).await,

@@ -46,7 +46,7 @@ const GROUPS: [(&str, &str); 15] = [
     ),
     (
         "Events, jobs and alerts",
-        "event-list job-list job-show notify-list notify-add notify-test notify-remove snmp-list snmp-add snmp-mib \
+        "event-list job-list job-show job-cancel notify-list notify-add notify-test notify-remove snmp-list snmp-add snmp-mib \
          snmp-remove",
     ),
     (

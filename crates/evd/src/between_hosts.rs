@@ -100,6 +100,8 @@ ev_api::routes! {
     TakeSnapshotHere: Post "/v1/local/vms/{vm}/snapshot" [vm] (copies: NewCopies) -> SnapshotInstant, ServeHost, Pool, Asked;
     /// Checks that this host can read its copy of a snapshot.
     CheckSnapshotHere: Post "/v1/local/vms/{vm}/check" [vm] (id: SnapshotId) -> (), ServeHost, Pool, Asked;
+    /// Makes the new files of all disks beside the replicas on this host. Without a snapshot, it removes these files.
+    PrepareRestoreHere: Post "/v1/local/vms/{vm}/prepare" [vm] (what: Prepare) -> (), ServeHost, Pool, Asked;
     /// Gives the replicas on this host the content of a snapshot.
     RestoreSnapshotHere: Post "/v1/local/vms/{vm}/restore" [vm] (what: Restore) -> (), ServeHost, Pool, Asked;
     /// Makes an image of a disk in a snapshot, for a new VM, or says how far that is.
@@ -212,6 +214,12 @@ pub struct SnapshotInstant {
     pub last_write_unix_ms: Option<u64>,
 }
 
+/// The snapshot whose content replicas are about to get.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub struct Prepare {
+    pub id: Option<SnapshotId>,
+}
+
 /// The snapshot whose content replicas get, and the authority record under which that happens.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Restore {
@@ -288,6 +296,9 @@ pub struct BackupOrder {
     /// Stands for a job or a request. Its tasks share a folder.
     pub scope: Uuid,
     pub access: BackupAccess,
+    /// The identity of the repository that must be there.
+    #[serde(default)]
+    pub repository: Option<String>,
     pub task: BackupTask,
 }
 
@@ -303,6 +314,14 @@ pub enum BackupTask {
         #[serde(default)]
         has_damage: bool,
     },
+    /// Checks the room for a restore over this VM. `taken_bytes`: the space that each disk of the backup takes, by its number.
+    CheckRoom {
+        vm: VmId,
+        taken_bytes: Vec<(usize, u64)>,
+        keeps_present: bool,
+    },
+    /// Ends all tasks of the scope.
+    Stop,
     /// Restores the disks into the folder.
     Fetch {
         id: BackupId,
@@ -333,4 +352,7 @@ pub struct BackedUpVm {
     pub networks: Vec<String>,
     /// The space that the disks took.
     pub taken_bytes: u64,
+    /// The same for each disk, by its number. Release 0.2 did not record it.
+    #[serde(default)]
+    pub disk_bytes: Vec<(usize, u64)>,
 }

@@ -54,6 +54,12 @@ pub enum BackupCommand {
         /// Give the disks of its VM this content. The VM must be off. A snapshot keeps the present state
         #[arg(long, conflicts_with_all = ["name", "host"])]
         over: bool,
+        /// With --over: keep no snapshot of the present state, for example because a drive is lost
+        #[arg(long, requires = "over")]
+        give_up_present: bool,
+        /// With --over: overwrite this disk, although it is another disk than the one in the backup
+        #[arg(long, value_name = "NUMBER", requires = "over")]
+        overwrite_disk: Vec<usize>,
         #[command(flatten)]
         wait: Wait,
     },
@@ -85,6 +91,9 @@ pub enum BackupCommand {
     RestoreAll {
         /// Name of the target
         name: String,
+        /// If several pools have made backups of a VM, take this pool's. Without it, ev asks at a terminal
+        #[arg(long, value_name = "POOL")]
+        from_pool: Option<String>,
         #[command(flatten)]
         wait: Wait,
     },

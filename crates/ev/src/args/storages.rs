@@ -24,6 +24,9 @@ now, or if its drive was replaced by an empty one."
         /// The only host that has this folder. If not given, all hosts have it
         #[arg(long)]
         host: Option<String>,
+        /// The earlier drive is lost for good, with the only copy of some disks
+        #[arg(long)]
+        disks_are_lost: bool,
     },
     /// List the storages with their folders and free space
     #[command(name = "storage-list")]

@@ -1,9 +1,12 @@
 //! `vm-backup` and `backup-*`.
 
+use std::collections::BTreeMap;
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 use ev_api::backup::{
-    BackupDelete, BackupFiles, BackupMake, BackupRestore, BackupTargetSet, BackupVerify, RecoveryKey,
+    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetSet, BackupVerify, BackupsChosen,
+    RecoveryKey,
 };
 use ev_api::client::Client;
 use ev_api::routes::{
@@ -14,7 +17,7 @@ use ev_api::routes::{
 use ev_api::vm::Done;
 use jiff::Timestamp;
 
-use super::confirm::confirm;
+use super::confirm::{answer, confirm};
 use super::host::print_notes;
 use super::job::{follow, outcome, over};
 use super::target::Target;
@@ -30,7 +33,9 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
     let (done, wait) = match command {
         BackupCommand::List { vm } => return list(client, format, vm).await,
         BackupCommand::TargetList => return list_targets(client, format).await,
-        BackupCommand::RestoreAll { name, wait } => return restore_all(client, format, name, wait).await,
+        BackupCommand::RestoreAll { name, from_pool, wait } => {
+            return restore_all(client, format, (name, from_pool), wait).await;
+        }
         BackupCommand::TargetAdd { name, location, access } => {
             return add(client, format, name, settings(Some(location), access)?).await;
         }
@@ -40,7 +45,10 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
         BackupCommand::Make { vm, to, no_freeze, wait } => {
             (client.ask(MakeBackup { vm, how: BackupMake { target: to, no_freeze } }).await?, wait)
         }
-        BackupCommand::Restore { backup: id, over: true, wait, .. } => (client.ask(RevertToBackup { id }).await?, wait),
+        BackupCommand::Restore { backup: id, over: true, give_up_present, overwrite_disk, wait, .. } => {
+            let overwrite_disks = overwrite_disk.iter().map(usize::to_string).reduce(|all, one| format!("{all},{one}"));
+            (client.ask(RevertToBackup { id, how: BackupOver { give_up_present, overwrite_disks } }).await?, wait)
+        }
         BackupCommand::Restore { backup: id, name, host, wait, .. } => {
             (client.ask(RestoreBackup { id, how: BackupRestore { name, host } }).await?, wait)
         }
@@ -88,8 +96,7 @@ async fn add(client: &Client, format: Format, name: String, how: BackupTargetSet
         eprintln!("This recovery key is shown only once. If the pool is lost, nothing else opens the backups.");
         eprintln!("Store it outside of the pool. Then: ev backup-key-confirm {name}");
     }
-    print_notes(&Done::noting(added.notes));
-    Ok(())
+    follow(client, format, &Done { notes: added.notes, job: added.job }, TO_THE_END).await
 }
 
 async fn list_targets(client: &Client, format: Format) -> Result<(), Failure> {
@@ -106,7 +113,12 @@ async fn list_targets(client: &Client, format: Format) -> Result<(), Failure> {
                     one.location.clone(),
                     yes_no(one.is_key_stored),
                     output::time(one.checked),
-                    or_dash(one.trouble.as_deref()),
+                    or_dash(
+                        one.trouble
+                            .as_deref()
+                            .or(one.is_list_unknown.then_some("not listed yet"))
+                            .or(one.is_away.then_some("away")),
+                    ),
                 ]
             }),
         )
@@ -123,7 +135,18 @@ async fn list(client: &Client, format: Format, vm: Option<String>) -> Result<(),
         }
         None => {}
     }
+    // The operator of a single VM may not see the targets.
+    let targets = client.ask(ListBackupTargets {}).await.unwrap_or_default();
+    let unknown: Vec<&str> = targets.iter().filter(|one| one.is_list_unknown).map(|one| one.name.as_str()).collect();
+    for target in &unknown {
+        eprintln!(
+            "The backups in {target} are unknown: the target has not been listed yet. ev job-list shows the progress"
+        );
+    }
     output::show(format, &backups, |backups| {
+        if backups.is_empty() && !unknown.is_empty() {
+            return "No backups are known yet".to_owned();
+        }
         if backups.is_empty() {
             return "There are no backups. Make one with ev vm-backup".to_owned();
         }
@@ -145,8 +168,35 @@ async fn list(client: &Client, format: Format, vm: Option<String>) -> Result<(),
     })
 }
 
-async fn restore_all(client: &Client, format: Format, name: String, wait: Wait) -> Result<(), Failure> {
-    let all = client.ask(RestoreBackups { name }).await?;
+/// Asks a person at a terminal whose backups are restored, if several pools have made backups of one VM.
+async fn choose_pool(client: &Client, target: &str) -> Result<Option<String>, Failure> {
+    let mut newest = BTreeMap::<_, BTreeMap<String, Timestamp>>::new();
+    for backup in
+        client.ask(ListBackups {}).await?.into_iter().filter(|one| one.target == target && one.damaged.is_none())
+    {
+        newest.entry((backup.vm_uuid, backup.vm)).or_default().extend(backup.pool.map(|pool| (pool, backup.taken)));
+    }
+    newest.retain(|_, pools| pools.len() > 1);
+    if newest.is_empty() || !std::io::stdin().is_terminal() {
+        return Ok(None);
+    }
+    eprintln!("Several pools have made backups of these VMs. One of them can have been a rehearsal.");
+    for ((_, vm), pools) in &newest {
+        pools.iter().for_each(|(pool, taken)| {
+            eprintln!("  {vm}: the newest backup of {pool} is from {}", output::time(*taken))
+        });
+    }
+    answer("Restore the backups of which pool? ").map(Some)
+}
+
+async fn restore_all(
+    client: &Client,
+    format: Format,
+    (name, from_pool): (String, Option<String>),
+    wait: Wait,
+) -> Result<(), Failure> {
+    let from_pool = if from_pool.is_none() { choose_pool(client, &name).await? } else { from_pool };
+    let all = client.ask(RestoreBackups { name, which: BackupsChosen { from_pool } }).await?;
     output::show(format, &all, |all| format!("VMs to restore: {}. ev job-list shows the progress", all.jobs.len()))?;
     print_notes(&Done::noting(all.notes));
     let mut failed = 0;

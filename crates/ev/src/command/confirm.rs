@@ -22,11 +22,16 @@ fn ask(yes: bool, whether: &str, prompt: &str, agrees: impl FnOnce(&str) -> bool
     if !std::io::stdin().is_terminal() {
         return Err(Failure::usage(format!("cannot ask whether {whether} without a terminal: add --yes")));
     }
+    if agrees(&answer(prompt)?) { Ok(()) } else { Err(Failure::local("nothing was changed")) }
+}
+
+/// Reads one line that a person types, without the spaces around it.
+pub fn answer(prompt: &str) -> Result<String, Failure> {
     eprint!("{prompt}");
     let _ = std::io::stderr().flush();
     let mut answer = String::new();
     std::io::stdin()
         .read_line(&mut answer)
         .map_err(|error| Failure::local(format!("cannot read the answer: {error}")))?;
-    if agrees(answer.trim()) { Ok(()) } else { Err(Failure::local("nothing was changed")) }
+    Ok(answer.trim().to_owned())
 }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use ev_api::client::{Client, ClientError};
 use ev_api::job::{JobState, JobView};
-use ev_api::routes::{ListJobs, ShowJob};
+use ev_api::routes::{CancelJob, ListJobs, ShowJob};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 
@@ -55,6 +55,18 @@ pub async fn show(client: &Client, format: Format, number: u64, wait: Wait) -> R
     };
     output::show(format, &job, |job| format!("{}: {}\n{}: {}", job.object, job.what, word(&job.state), how_far(job)))?;
     outcome(&job)
+}
+
+/// The command succeeds however the job ends, because the job is over then.
+pub async fn cancel(client: &Client, format: Format, number: u64, wait: Wait) -> Result<(), Failure> {
+    client.ask(CancelJob { job: number.to_string() }).await?;
+    if wait.wait {
+        let job = over(client, number, wait, format).await?;
+        eprintln!("{}: {}", job.object, job.message);
+    } else {
+        eprintln!("Job {number} stops at its next safe point. To wait for its end: ev job-show {number} --wait");
+    }
+    Ok(())
 }
 
 /// Prints the notes that the pool sent with its answer. With `--wait`, also waits until the job is over that the command has begun.

@@ -11,8 +11,8 @@ use crate::output::{self, bytes, or_dash, table};
 
 pub async fn run(client: &Client, format: Format, command: StorageCommand) -> Result<(), Failure> {
     match command {
-        StorageCommand::Add { name, path, host } => {
-            let how = StorageSet { path, host };
+        StorageCommand::Add { name, path, host, disks_are_lost } => {
+            let how = StorageSet { path, host, disks_are_lost };
             print_notes(&client.ask(SetStorage { storage: name, how }).await?);
             Ok(())
         }

@@ -15,10 +15,10 @@ use crate::app::App;
 use crate::between_hosts::{
     AdmitHost, AdoptImage, BackupHere, BeginMeasurementHere, ChangeDeviceHere, CheckSnapshotHere, CheckUplink,
     CompareDisksHere, DiscardImageHere, ExportHere, HashSnapshotHere, ImageSnapshotHere, ListAuditHere,
-    ListHistoryHere, ListPackagesHere, LookAtDisk, MeasureLink, MeasureLinkRoughly, PrepareFolder, PutBlocksBackHere,
-    RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowDrillFileHere, ShowImageHere, ShowImageUploadHere,
-    ShowKeysHere, ShowMeasurementHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere, TestPrivateLink,
-    VerifyAuditHere,
+    ListHistoryHere, ListPackagesHere, LookAtDisk, MeasureLink, MeasureLinkRoughly, PrepareFolder, PrepareRestoreHere,
+    PutBlocksBackHere, RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowDrillFileHere, ShowImageHere,
+    ShowImageUploadHere, ShowKeysHere, ShowMeasurementHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere,
+    TestPrivateLink, VerifyAuditHere,
 };
 use crate::ops::access::{audit, certificate, hand_over, second_factor, sign_in, tokens, users};
 use crate::ops::alerts::{events, receivers, snmp_readers};
@@ -158,6 +158,7 @@ fn vms_and_power(routes: Routes) -> Routes {
         .on_stream(streams::screen)
         .on(async |call, ListJobs {}| jobs::list(&call))
         .on(async |call, ShowJob { job }| jobs::show(&call, &job))
+        .on(async |call, CancelJob { job }| jobs::cancel(&call, &job).await)
         .on(async |call, ListDeletedVms {}| deleted::list(&call))
         .on(async |call, PurgeVm { vm }| deleted::purge(&call, &vm).await)
         .on(async |call, RestoreVm { vm, how }| deleted::restore(&call, &vm, how).await)
@@ -255,6 +256,7 @@ fn between_hosts(routes: Routes) -> Routes {
         .on(async |call, ShowSnapshotRoom { vm, copies }| here::room(&call.app, resolve::uuid(&vm)?, copies).await)
         .on(async |call, TakeSnapshotHere { vm, copies }| here::take(&call.app, resolve::uuid(&vm)?, copies).await)
         .on(async |call, CheckSnapshotHere { vm, id }| check::here(&call, resolve::uuid(&vm)?, id).await)
+        .on(async |call, PrepareRestoreHere { vm, what }| here::prepare(&call, resolve::uuid(&vm)?, what.id).await)
         .on(async |call, RestoreSnapshotHere { vm, what }| here::restore(&call, resolve::uuid(&vm)?, what).await)
         .on(async |call, ImageSnapshotHere { vm, disk }| here::image(&call.app, resolve::uuid(&vm)?, disk).await)
         .on(async |call, HashSnapshotHere { vm, part }| here::hashes(&call.app, resolve::uuid(&vm)?, part).await)
@@ -269,12 +271,12 @@ fn backups_and_targets(routes: Routes) -> Routes {
         .on(async |call, RemoveBackupTarget { name }| targets::remove(&call, &name).await)
         .on(async |call, ConfirmRecoveryKey { name, copy }| targets::confirm(&call, &name, copy).await)
         .on(async |call, VerifyBackups { name, how }| backups::verify(&call, &name, how).await)
-        .on(async |call, RestoreBackups { name }| restore::begin_all(&call, &name).await)
+        .on(async |call, RestoreBackups { name, which }| restore::begin_all(&call, &name, which).await)
         .on(async |call, MakeBackup { vm, how }| backups::begin(&call, &vm, how).await)
         .on(async |call, ListBackups {}| Ok(backups::list(&call)))
         .on(async |call, DeleteBackup { id, how }| backups::delete(&call, &id, how).await)
         .on(async |call, RestoreBackup { id, how }| restore::begin_new(&call, &id, how).await)
-        .on(async |call, RevertToBackup { id }| restore::begin_over(&call, &id).await)
+        .on(async |call, RevertToBackup { id, how }| restore::begin_over(&call, &id, how).await)
         .on(async |call, ExtractBackupFiles { id, which }| restore::begin_files(&call, &id, which).await)
         .on(async |call, BackupHere { order }| backups::here::ask(&call, &order))
         .on_stream(streams::backup_files)

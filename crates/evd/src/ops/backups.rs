@@ -1,10 +1,13 @@
 //! Backups: made, listed, checked, deleted and restored.
 //!
-//! The pool master decides and keeps the list. It sends `orders` to hosts, whose part is in `here`. A new pool master
-//! begins each open job again, and skips the steps that the pool state shows as done.
+//! The engines of `ev_core::backup_jobs` decide each step, and `driver` runs them on the pool master. It sends `orders` to
+//! hosts, whose part is in `here`, and does the other `deeds` itself.
 
+mod deeds;
+mod description;
+mod driver;
 pub mod here;
-mod make;
+mod new_vm;
 mod orders;
 pub mod restore;
 pub mod targets;
@@ -13,10 +16,13 @@ mod tidy;
 use ev_api::backup::{BackupDelete, BackupMake, BackupVerify, BackupView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
+use ev_core::backup_jobs::{Engine, Success};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Outcome, PoolState, Refusal};
 use futures::future::BoxFuture;
 
+use driver::{Driver, End};
 pub use orders::scope_of;
 pub use restore::restore_into;
 pub use tidy::{forget, is_expired, note_deletion};
@@ -28,6 +34,8 @@ use crate::pool::refusals;
 
 /// An id with fewer digits is more likely a typing error.
 const ID_DIGITS_MIN: usize = 4;
+/// The request that adds a target waits this long for its list. Then it answers with the job.
+const LISTING_WAIT: std::time::Duration = std::time::Duration::from_secs(20);
 
 fn refused(refusal: Refusal) -> ApiError {
     refusals::of_state(&refusal)
@@ -44,7 +52,10 @@ fn find<'a>(state: &'a PoolState, text: &str) -> Result<(BackupId, &'a Backup), 
     let mut found = state.backups.iter().filter(|(id, _)| start.len() >= ID_DIGITS_MIN && id.0.starts_with(&start));
     match (found.next(), found.next()) {
         (Some((id, backup)), None) => Ok((id.clone(), backup)),
-        _ => Err(refused(Refusal::NoSuchBackup(text.to_owned()))),
+        _ => {
+            state.backup_targets.keys().try_for_each(|target| state.check_listed(target)).map_err(refused)?;
+            Err(refused(Refusal::NoSuchBackup(text.to_owned())))
+        }
     }
 }
 
@@ -60,6 +71,7 @@ pub fn list(call: &Call) -> Vec<BackupView> {
         taken: timestamp(backup.unix_ms),
         schedule: backup.schedule.clone(),
         damaged: backup.is_leaving.then(|| "its deletion has begun".to_owned()).or_else(|| backup.damaged.clone()),
+        pool: backup.pool.clone(),
         read_bytes: backup.run.map(|run| run.read_bytes),
         sent_bytes: backup.run.map(|run| run.sent_bytes),
     };
@@ -72,7 +84,7 @@ pub async fn begin(call: &Call, vm: &str, how: BackupMake) -> Result<Done, ApiEr
     let names: Vec<String> = state.backup_targets.keys().cloned().collect();
     let target = match (how.target, &names[..]) {
         (Some(target), _) => target.trim().to_owned(),
-        (None, [only]) => only.clone(),
+        (None, [first, ..]) if state.targets_in_turn(first).len() == names.len() => first.clone(),
         (None, []) => {
             return refuse(ErrorCode::Refused, "the pool has no backup target", "add one: ev backup-target-add");
         }
@@ -107,31 +119,50 @@ pub fn carry_out<'a>(
     job: Option<u64>,
 ) -> BoxFuture<'a, Result<Option<String>, ApiError>> {
     Box::pin(async move {
-        let Some(job) = job else { return Ok(None) };
-        orders::wait_for_turn(call, job).await?;
-        let text = match (kind, vm) {
-            (JobKind::Backup { target, schedule, no_freeze }, Some(vm)) => {
-                let asked = make::Asked { job, vm, target, schedule: schedule.as_deref(), no_freeze: *no_freeze };
-                Box::pin(make::carry_out(call, asked)).await
-            }
-            (JobKind::BackupWork { target, work }, _) => match work {
-                BackupWork::Verify { percent } => tidy::verify(call, job, target, *percent).await,
-                BackupWork::Delete { id, force } => {
-                    tidy::delete(call, target, vec![id.clone()], *force).await.map(|()| "it is deleted".to_owned())
-                }
-                BackupWork::List => tidy::relist(call, target).await.map(|()| "it is listed".to_owned()),
-                BackupWork::NewVm { id, host, vm, name, .. } => {
-                    Box::pin(restore::new_vm(call, (job, id, *host), *vm, name)).await
-                }
-                BackupWork::Over { id, host, vm, snapshot, .. } => {
-                    return Box::pin(restore::over(call, (job, id, *host), *vm, *snapshot)).await.map(|()| None);
-                }
-                BackupWork::Files { id, host, file_system, paths } => {
-                    restore::files(call, (job, id, *host), file_system.clone(), paths.clone()).await
-                }
-            },
-            _ => return Ok(None),
+        let Some(engine) = job.and_then(|job| Engine::of_job(job, vm, kind)) else { return Ok(None) };
+        let End { outcome, notes, .. } = Box::pin(Driver::new(call, job, None).run(engine)).await;
+        let text = match &outcome {
+            Ok(Success::Reverted) => return Ok(None),
+            Ok(success) => success.to_string(),
+            Err(reason) => reason.to_string(),
         };
-        text.map(Some)
+        let kept =
+            vm.filter(|_| outcome.is_err() && matches!(kind, JobKind::Backup { .. })).map(|vm| still_kept(call, vm));
+        let text = [text].into_iter().chain(notes).chain(kept).collect::<Vec<_>>().join(". ");
+        if outcome.is_ok() { Ok(Some(text)) } else { Err(ApiError::new(ErrorCode::Refused, text)) }
     })
+}
+
+fn still_kept(call: &Call, vm: VmId) -> String {
+    match call.state().last_good_backup(vm) {
+        Some((_, last)) => format!("The last good backup is from {:.0}", timestamp(last.unix_ms)),
+        None => "The VM has no good backup".to_owned(),
+    }
+}
+
+/// Lists the backups of a target that was just added. Returns the job if it is still under way, and a note.
+///
+/// # Errors
+/// The listing has failed.
+async fn list_new_target(call: &Call, target: &str) -> Result<(Option<u64>, String), ApiError> {
+    let call = &call.unfinished();
+    // Below feature level 10, only a check lists a target.
+    let is_new = call.state().features >= FeatureLevel::SAFE_BACKUPS;
+    let work = if is_new { BackupWork::List } else { BackupWork::Verify { percent: 0 } };
+    let begun = change(call, target, BackupChange::Begin { work }).await;
+    // The pool master can have begun the job itself.
+    let job =
+        begun.map(|done| done.job).or_else(|error| call.state().job_that_checks(target).map(Some).ok_or(error))?;
+    let (job, mut states) = (job.unwrap_or_default(), call.member.states());
+    let end_of = |state: &PoolState| state.jobs.get(&job).and_then(|job| job.end.clone());
+    let _ = tokio::time::timeout(LISTING_WAIT, states.wait_for(|state| end_of(state).is_some())).await;
+    match end_of(&call.state()) {
+        Some(end) if end.is_done => Ok((None, end.text)),
+        Some(end) => {
+            let hint =
+                format!("the target was added. To list its backups: ev backup-verify {target} --percent 0 --wait");
+            refuse(ErrorCode::Refused, end.text, hint)
+        }
+        None => Ok((Some(job), format!("the backups in {target} are unknown until job {job} has listed them"))),
+    }
 }

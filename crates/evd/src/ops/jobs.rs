@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use ev_api::job::{JobProgress, JobState, JobView};
+use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
+use ev_core::access::{Action, Scope, may};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::jobs::{Look, Progress, look};
-use ev_core::pool::{Command, Job, JobKind, Outcome, PoolState};
+use ev_core::pool::{BackupWork, Command, Job, JobKind, Outcome, PoolState};
 use ev_core::snapshots::Wanted;
 use uuid::Uuid;
 
@@ -17,6 +19,7 @@ use super::transfer::{exports, images};
 use super::vm::{device_work, vms};
 use super::{Call, backups, snapshots, view};
 use crate::between_hosts::Export;
+use crate::errors::lacking;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::member::Member;
 
@@ -66,13 +69,12 @@ pub async fn carry_out(
             let wanted = Wanted { host: *host, force: *force, no_freeze: *no_freeze };
             snapshots::carry_out_take(call, vm, name, wanted, job).await.map(|()| None)
         }
-        (JobKind::RevertToSnapshot { snapshot, .. }, _) => {
-            snapshots::carry_out_revert(call, *snapshot, job).await.map(|()| None)
-        }
         (JobKind::CloneSnapshot { snapshot, name, host }, _) => {
             snapshots::carry_out_copy(call, *snapshot, (name, *host), job).await.map(|()| None)
         }
-        (JobKind::Backup { .. } | JobKind::BackupWork { .. }, _) => backups::carry_out(call, vm, kind, job).await,
+        (JobKind::Backup { .. } | JobKind::BackupWork { .. } | JobKind::RevertToSnapshot { .. }, _) => {
+            backups::carry_out(call, vm, kind, job).await
+        }
         (JobKind::ChangeDevice { change }, Some(vm)) => device_work::carry_out(call, vm, change).await.map(Some),
         (
             JobKind::ShutDown
@@ -121,7 +123,7 @@ pub fn how_far(member: &Member, state: &PoolState, job: &Job) -> Look {
     let worked_at = match &job.kind {
         JobKind::ConvertImage { image, .. } => Some(image.0),
         JobKind::CloneSnapshot { snapshot, .. } if !job.is_begun => Some(snapshot.0),
-        JobKind::Backup { .. } | JobKind::BackupWork { .. } if !job.is_begun => {
+        JobKind::Backup { .. } | JobKind::BackupWork { .. } | JobKind::RevertToSnapshot { .. } if !job.is_begun => {
             state.open_jobs().find(|(_, open)| *open == job).map(|(number, _)| backups::scope_of(number))
         }
         JobKind::ExportSnapshot { snapshot, .. } => Some(snapshot.0),
@@ -155,6 +157,20 @@ pub fn show(call: &Call, number: &str) -> Result<JobView, ApiError> {
     Ok(job_view(call, &state, number, job))
 }
 
+pub async fn cancel(call: &Call, number: &str) -> Result<Done, ApiError> {
+    let (number, state) = (show(call, number)?.number, call.state());
+    if let Some(job) = state.jobs.get(&number) {
+        // The role that can begin a job can also cancel it.
+        let is_operated =
+            matches!(job.kind, JobKind::Backup { .. } | JobKind::BackupWork { work: BackupWork::Verify { .. }, .. });
+        let scope = job.vm.map_or(Scope::Pool, Scope::Vm);
+        may(&call.caller, if is_operated { Action::Operate } else { Action::Administer }, state.object(&scope))
+            .map_err(lacking)?;
+    }
+    call.propose(Command::JobCancel { number }).await?;
+    Ok(Done { notes: Vec::new(), job: Some(number) })
+}
+
 fn job_view(call: &Call, state: &PoolState, number: u64, job: &Job) -> JobView {
     let (kind, _) = view::kind_and_details(Some(&job.kind));
     let (job_state, message, progress) = match &job.end {
@@ -181,6 +197,8 @@ fn job_view(call: &Call, state: &PoolState, number: u64, job: &Job) -> JobView {
         message,
         progress,
         ended: job.end.as_ref().map(|end| timestamp(end.unix_ms)),
+        can_be_cancelled: job.end.is_none() && !job.is_cancelled && job.kind.can_be_cancelled(),
+        is_cancelled: job.is_cancelled,
         replaced_by: job.end.as_ref().and_then(|end| end.replaced_by),
     }
 }

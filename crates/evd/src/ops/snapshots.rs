@@ -8,7 +8,7 @@ mod compare;
 mod copy;
 pub mod here;
 mod needs;
-mod revert;
+pub mod revert;
 mod room;
 pub mod scheduled;
 mod take;
@@ -23,14 +23,14 @@ use ev_core::ids::{HostId, SnapshotId, VmId};
 use ev_core::pool::{
     Command, JobKind, PoolState, Refusal, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding,
 };
+use ev_core::report::ReplicaState;
 use ev_core::snapshots::Wanted;
 use ev_core::vm::{DiskBus, Vm};
 
 pub use compare::{compare, take_for_comparison};
 pub use copy::carry_out as carry_out_copy;
-pub use revert::{carry_out as carry_out_revert, completed};
-pub use room::check_host as check_room;
-pub use take::{carry_out as carry_out_take, may_pass};
+pub use room::{check_for_backup as check_room_for_backup, check_host as check_room};
+pub use take::carry_out as carry_out_take;
 
 use super::protection::moves;
 use super::vm::ask_am::check_manager;
@@ -151,6 +151,24 @@ pub async fn clone(call: &Call, id: &str, how: SnapshotClone) -> Result<Done, Ap
     Ok(Done { notes: vec![note], job })
 }
 
+/// Checks that a snapshot can keep the present state of a VM that is off.
+///
+/// # Errors
+/// No host can read all disks, or a host has no room.
+pub async fn check_present(call: &Call, state: &PoolState, vm: &Vm) -> Result<(), ApiError> {
+    state.check_snapshots_saved(vm.id).map_err(|refusal| refusals::of_state(&refusal))?;
+    let plan = take::planned(&call.member, state, vm, Wanted::default())?;
+    let reports = call.member.live.reports_of(vm.id);
+    let fault_on = |host: &HostId| {
+        let disk = reports.get(host)?.disks.iter().find(|disk| disk.local == ReplicaState::Failed)?;
+        Some(format!("{}: {}", state.member_name(*host), disk.trouble.as_deref().unwrap_or("a disk has failed")))
+    };
+    if let Some(faults) = plan.hosts.iter().map(fault_on).collect::<Option<Vec<String>>>() {
+        return Err(ApiError::new(ErrorCode::Refused, faults.join("; ")));
+    }
+    room::check(call, state, vm, &plan, NewCopiesFor::Snapshot).await.map(drop)
+}
+
 /// Takes the snapshot that a job backs up, unless an earlier attempt has. Returns when its copies are complete.
 ///
 /// # Errors
@@ -172,5 +190,5 @@ pub async fn take_for_backup(call: &Call, vm: VmId, name: &str, no_freeze: bool)
         room::check(call, &state, known, &plan, NewCopiesFor::Snapshot).await?;
         take::take_now(call, vm, (name, SnapshotPurpose::Backup), wanted, None).await?
     };
-    completed(call, vm, name, "the snapshot").await.map(|()| id)
+    revert::completed(call, vm, name, "the snapshot").await.map(|()| id)
 }

@@ -23,28 +23,35 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Takes the progress of a task.
 pub type Teller = Arc<watch::Sender<Said>>;
 
+/// The scope of an order, and its hash.
+type TaskKey = (Uuid, String);
+type Turns = Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>;
+
 pub struct Backups {
     folder: PathBuf,
-    tasks: Mutex<BTreeMap<String, (Instant, watch::Receiver<Said>)>>,
-    /// Held while this host makes a backup.
-    pub storing: tokio::sync::Mutex<()>,
+    tasks: Mutex<BTreeMap<TaskKey, (Instant, watch::Receiver<Said>)>>,
+    /// This host holds a location's lock while it makes a backup there.
+    storing: Turns,
     /// The pool master holds a target's lock while it deletes or lists backups there.
-    tidying: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    tidying: Turns,
+}
+
+fn turn(turns: &Turns, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+    Arc::clone(turns.lock().unwrap_or_else(PoisonError::into_inner).entry(name.to_owned()).or_default())
 }
 
 pub fn failure(text: impl std::fmt::Display) -> Failure {
     Failure { cause: Cause::Other, text: text.to_string() }
 }
 
-#[must_use]
-pub fn teller() -> Teller {
+fn teller() -> Teller {
     Arc::new(watch::Sender::new(Said::Progress { done_bytes: 0, total_bytes: 0, step: Step::Working }))
 }
 
 impl Backups {
     #[must_use]
     pub fn new(folder: PathBuf) -> Self {
-        Self { folder, tasks: Mutex::default(), storing: tokio::sync::Mutex::default(), tidying: Mutex::default() }
+        Self { folder, tasks: Mutex::default(), storing: Mutex::default(), tidying: Mutex::default() }
     }
 
     /// The folder that the tasks of one job share.
@@ -53,11 +60,20 @@ impl Backups {
     }
 
     pub fn tidying(&self, target: &str) -> Arc<tokio::sync::Mutex<()>> {
-        Arc::clone(self.tidying.lock().unwrap_or_else(PoisonError::into_inner).entry(target.to_owned()).or_default())
+        turn(&self.tidying, target)
+    }
+
+    pub fn storing(&self, location: &str) -> Arc<tokio::sync::Mutex<()>> {
+        turn(&self.storing, location)
+    }
+
+    /// Stops and forgets the tasks of a scope.
+    pub fn stop(&self, scope: Uuid) {
+        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _), _| *of != scope);
     }
 
     /// Says how far a task is, and begins it if it is new. A failure is reported once.
-    pub fn ask<F>(&self, key: String, begin: impl FnOnce(Teller) -> F) -> Said
+    pub fn ask<F>(&self, key: TaskKey, begin: impl FnOnce(Teller) -> F) -> Said
     where
         F: Future<Output = Result<Answer, Failure>> + Send + 'static,
     {

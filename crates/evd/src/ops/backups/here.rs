@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
 use ev_backup::order::{Answer, Base, Failure, Order, Said, Target, Work};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{SnapshotId, VmId};
 use ev_core::pool::{BackupAccess, BackupId};
 use ev_core::size::DiskSize;
@@ -17,11 +16,12 @@ use ev_core::vm::{Boot, LibraryFile, VmConfig};
 use ev_storage::durable;
 use ev_vm::Accelerator;
 
+use super::description;
 use super::orders::scope_of;
 use crate::app::App;
 use crate::between_hosts::{BackedUpVm, BackupOrder, BackupTask};
 use crate::errors::internal;
-use crate::ops::Call;
+use crate::ops::{Call, snapshots};
 use crate::pool::host_status::storage;
 use crate::pool::receivers::opened;
 use crate::pool::secrets::hash;
@@ -38,10 +38,20 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 const TAR: &str = "files.tar";
 
 pub fn ask(call: &Call, order: &BackupOrder) -> Result<Said, ApiError> {
+    ask_into(call, order, call.app.backups.folder(order.scope))
+}
+
+/// The same with the folder that gets fetched disks.
+pub fn ask_into(call: &Call, order: &BackupOrder, folder: PathBuf) -> Result<Said, ApiError> {
+    if matches!(order.task, BackupTask::Stop) {
+        call.app.backups.stop(order.scope);
+        return Ok(Said::Done(Answer::Nothing));
+    }
     let key = hash(&serde_json::to_string(order).map_err(|error| internal("encoding an order", &error))?);
-    Ok(call.app.backups.ask(key, |tell| {
-        let worker = Worker { app: Arc::clone(&call.app), access: order.access.clone(), tell };
-        Box::pin(worker.carry_out(call.app.backups.folder(order.scope), order.task.clone()))
+    Ok(call.app.backups.ask((order.scope, key), |tell| {
+        let (app, pool) = (Arc::clone(&call.app), call.state().backup_author());
+        let worker = Worker { app, access: order.access.clone(), repository: order.repository.clone(), pool, tell };
+        Box::pin(worker.carry_out(folder, order.task.clone()))
     }))
 }
 
@@ -53,19 +63,12 @@ pub async fn tar(app: &App, job: &str) -> Result<(File, u64), ApiError> {
     })
 }
 
-pub fn described(answer: Answer) -> Result<BackedUpVm, Failure> {
-    let Answer::Described { description, .. } = answer else { return Err(failure("the backup has no description")) };
-    match serde_json::from_str::<BackedUpVm>(&description) {
-        Ok(vm) if vm.features <= FeatureLevel::SUPPORTED => Ok(vm),
-        Ok(_) => Err(failure("a newer release of Evenkeel made this backup: upgrade the pool (ev pool-upgrade)")),
-        Err(error) => Err(failure(format!("this release can't read the description of the backup: {error}"))),
-    }
-}
-
-pub struct Worker {
-    pub app: Arc<App>,
-    pub access: BackupAccess,
-    pub tell: Teller,
+struct Worker {
+    app: Arc<App>,
+    access: BackupAccess,
+    repository: Option<String>,
+    pool: Option<String>,
+    tell: Teller,
 }
 
 impl Worker {
@@ -80,7 +83,14 @@ impl Worker {
             BackupTask::Store { vm, snapshot, unix_ms, base, has_damage } => {
                 self.store(*vm, snapshot, unix_ms, base, has_damage).await
             }
-            BackupTask::Fetch { id } => self.fetch(&id, &folder).await.map(|_| Answer::Nothing),
+            BackupTask::CheckRoom { vm, taken_bytes, keeps_present } => {
+                let home = self.app.vm_state(vm);
+                let checked =
+                    blocking(move || Ok(snapshots::check_room_for_backup(&home, &taken_bytes, keeps_present)));
+                checked.await?.map(|()| Answer::Nothing).map_err(failure)
+            }
+            BackupTask::Stop => Ok(Answer::Nothing),
+            BackupTask::Fetch { id } => self.fetch(&id, &folder).await.map(|()| Answer::Nothing),
             BackupTask::Place { vm, snapshot } => {
                 let app = Arc::clone(&self.app);
                 blocking(move || place(&app, &folder, vm, snapshot)).await.map(|()| Answer::Nothing)
@@ -105,7 +115,8 @@ impl Worker {
         let stall_s = if matches!(work, Work::Open { .. }) { OPEN_STALL_S } else { STALL_S };
         let cache = self.app.config.state_dir.join("backup-cache");
         tokio::fs::create_dir_all(&cache).await.map_err(|error| failure(format!("{}: {error}", cache.display())))?;
-        let target = Target { location, key, user, secret, trust, ..Target::default() };
+        let target =
+            Target { location, key, user, secret, trust, repository: self.repository.clone(), ..Target::default() };
         let order = Order { target, cache, stall_s, work };
         Box::pin(run(&order, &self.tell, self.app.control_group.as_deref())).await
     }
@@ -133,7 +144,7 @@ impl Worker {
         base: Option<(BackupId, SnapshotId)>,
         has_damage: bool,
     ) -> Result<Answer, Failure> {
-        let _turn = self.app.backups.storing.lock().await;
+        let _turn = self.app.backups.storing(&self.access.location).lock_owned().await;
         let home = self.app.vm_state(vm.id);
         let base = base.map(|(id, old)| Base { id: id.0, files: disks(&vm.config, &files::snapshot(&home, old)) });
         let mut stored = disks(&vm.config, &files::snapshot(&home, snapshot));
@@ -141,11 +152,15 @@ impl Worker {
             stored.insert(name.to_owned(), self.app.library.path(&file.blake3).map_err(failure)?);
         }
         let paths = stored.clone();
-        let taken = |path: &PathBuf| path.metadata().map(|found| files::taken_bytes(&found).min(found.len()));
-        vm.taken_bytes = blocking(move || paths.values().map(taken).sum::<io::Result<u64>>()).await?;
+        let taken = |(name, path): (String, PathBuf)| {
+            path.metadata().map(|found| (name, files::taken_bytes(&found).min(found.len())))
+        };
+        let taken: BTreeMap<String, u64> = blocking(move || paths.into_iter().map(taken).collect()).await?;
+        vm.taken_bytes = taken.values().sum();
+        vm.disk_bytes = vm.config.all_disks().map(|(place, _)| (place, taken[&disk_name(place)])).collect();
+        let sizes = vm.config.all_disks().map(|(place, disk)| (disk_name(place), disk.size_bytes)).collect();
         let description = serde_json::to_string_pretty(&vm).map_err(failure)?;
-        let (vm, summary) = (vm.id.to_string(), vm.name);
-        let (pool, sizes) = (None, [].into());
+        let (vm, summary, pool) = (vm.id.to_string(), vm.name, self.pool.clone());
         let work = Work::Store { vm, unix_ms, summary, description, files: stored, base, has_damage, pool, sizes };
         // The pool deletes the snapshot when running VMs need its room. Open files would keep that room.
         tokio::select! {
@@ -156,7 +171,7 @@ impl Worker {
 
     /// Makes a folder with room for the disks of a backup.
     async fn prepare(&self, id: &BackupId, folder: &Path) -> Result<BackedUpVm, Failure> {
-        let vm = described(self.run(Work::Describe { id: id.to_string() }).await?)?;
+        let vm = description::read(self.run(Work::Describe { id: id.to_string() }).await?)?;
         let made = folder.to_owned();
         blocking(move || fs::create_dir_all(made)).await?;
         check_room(folder.to_owned(), vm.taken_bytes).await?;
@@ -164,7 +179,7 @@ impl Worker {
     }
 
     /// Restores the disks into a folder, and the kernel and initrd into the library.
-    pub async fn fetch(&self, id: &BackupId, folder: &Path) -> Result<VmConfig, Failure> {
+    async fn fetch(&self, id: &BackupId, folder: &Path) -> Result<(), Failure> {
         let config = self.prepare(id, folder).await?.config;
         let mut wanted = disks(&config, folder);
         wanted.extend(boot_files(&config).into_iter().map(|(name, _)| (name.to_owned(), folder.join(name))));
@@ -173,7 +188,7 @@ impl Worker {
             let (library, path, blake3) = (self.app.library.clone(), folder.join(name), file.blake3.clone());
             blocking(move || move_to_library(&library, &path, &blake3)).await?;
         }
-        Ok(config)
+        Ok(())
     }
 }
 

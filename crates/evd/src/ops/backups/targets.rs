@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use uuid::Uuid;
 
 use super::orders::{self, follow, unexpected};
-use super::{change, refused, tidy};
+use super::{change, list_new_target, refused};
 use crate::between_hosts::BackupTask;
 use crate::errors::{internal, refuse};
 use crate::host::clock::{timestamp, unix_ms_now};
@@ -30,6 +30,8 @@ pub fn list(call: &Call) -> Vec<BackupTargetView> {
         name: name.clone(),
         location: target.access.location.clone(),
         is_key_stored: target.is_key_stored,
+        is_list_unknown: target.list.is_unknown,
+        is_away: target.list.is_away,
         checked: timestamp(target.checked_unix_ms),
         trouble: target.damage.as_ref().or(target.trouble.as_ref()).or(target.undeleted.as_ref()).cloned(),
     };
@@ -126,13 +128,10 @@ pub async fn add(call: &Call, name: &str, how: BackupTargetSet) -> Result<Backup
     };
     let mut notes = check_hosts(call, &access, &repository).await.map_err(unfinished)?;
     change(call, name, BackupChange::Add { access, repository, is_key_stored: !is_new }).await.map_err(unfinished)?;
-    if !is_new {
-        let hint = format!("the target was added. To list its backups: ev backup-verify {name} --percent 0");
-        tidy::relist(call, name).await.map_err(|error| error.hint(hint))?;
-        let count = call.state().last_good_backups_in(name).len();
-        notes.push(format!("VMs with backups in {name}: {count}. To restore them: ev backup-restore-all {name}"));
-    }
-    Ok(BackupTargetAdded { key: is_new.then_some(key), notes })
+    let listing = if is_new { None } else { Some(list_new_target(call, name).await?) };
+    let job = listing.as_ref().and_then(|(job, _)| *job);
+    notes.extend(listing.map(|(_, note)| note));
+    Ok(BackupTargetAdded { key: is_new.then_some(key), notes, job })
 }
 
 pub async fn set(call: &Call, name: &str, how: BackupTargetSet) -> Result<Done, ApiError> {

@@ -73,7 +73,12 @@ pub async fn set(call: &Call, name: String, how: StorageSet) -> Result<Done, Api
     }
     let (mut notes, steps) = (Vec::new(), call.unfinished());
     for (host, PreparedFolder { folder, note }) in prepared {
-        let change = StorageChange::Add { name: name.clone(), host: host.id, folder };
+        let (name, host_id) = (name.clone(), host.id);
+        let change = if how.disks_are_lost {
+            StorageChange::AddForLost { name, host: host_id, folder }
+        } else {
+            StorageChange::Add { name, host: host_id, folder }
+        };
         steps.propose(Command::Storages { change }).await?;
         notes.extend(note.map(|note| format!("{}: {note}", host.name)));
     }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use ev_api::library::ImageView;
 use ev_api::{ApiError, ErrorCode};
-use ev_core::ids::VmId;
+use ev_core::features::FeatureLevel;
+use ev_core::ids::{SnapshotId, VmId};
 use ev_core::vm::Vm;
 use ev_wire::am::{AmAnswer, AmCall};
 use rustix::fs::Advice;
@@ -56,6 +57,16 @@ pub async fn take(
     Ok(SnapshotInstant { unix_ms, not_quiesced, last_write_unix_ms })
 }
 
+/// Makes the new files of all disks, or removes them. An older Availability Manager makes each file when it needs it.
+pub async fn prepare(call: &Call, vm: Uuid, id: Option<SnapshotId>) -> Result<(), ApiError> {
+    let answer = ask_am(&call.app, VmId(vm), &AmCall::Status, process::CALL_TIMEOUT).await?;
+    if !matches!(answer, AmAnswer::Status(report) if report.features >= FeatureLevel::SAFE_BACKUPS) {
+        return Ok(());
+    }
+    let answer = ask_am(&call.app, VmId(vm), &AmCall::SnapshotPrepare { id }, RESTORE_TIMEOUT).await?;
+    if answer == AmAnswer::Done { Ok(()) } else { Err(wrong_answer()) }
+}
+
 /// Gives this host's replicas the content of a snapshot, under the record that the pool master has committed for that.
 pub async fn restore(call: &Call, vm: Uuid, Restore { id, at }: Restore) -> Result<(), ApiError> {
     let is_it = |vm: &&Vm| vm.reverting == Some(id) && vm.authority.generation == at;
@@ -68,6 +79,8 @@ pub async fn restore(call: &Call, vm: Uuid, Restore { id, at }: Restore) -> Resu
     };
     // The new histories of all replicas begin under this record.
     ask_am(&call.app, VmId(vm), &AmCall::Vm(Box::new(known.clone())), process::CALL_TIMEOUT).await?;
+    // The files are there already, unless the Availability Manager was restarted.
+    prepare(call, vm, Some(id)).await?;
     let AmAnswer::Done = ask_am(&call.app, VmId(vm), &AmCall::SnapshotRestore { id }, RESTORE_TIMEOUT).await? else {
         return Err(wrong_answer());
     };
@@ -133,8 +146,6 @@ fn hash(disk: &Path, part: HashedPart) -> io::Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use ev_core::ids::SnapshotId;
-
     use super::*;
 
     #[test]

@@ -92,12 +92,31 @@ fn device_of(path: &Path) -> Option<u64> {
 /// `folder` is the VM's own one. Snapshots lie there, wherever the replicas are. `None`: there is no such folder.
 pub fn look(folder: &Path, copies: NewCopiesFor) -> Option<SnapshotRoom> {
     let replicas = replicas(folder);
+    let needs = new_copies(folder, &replicas, copies).into_iter().map(|copy| (copy.needed_bytes(), copy.folder));
+    sum_up(folder, &replicas, needs)
+}
+
+/// The same for a backup whose disks take these bytes. It becomes a snapshot, and each replica gets a new file.
+pub fn look_for_backup(folder: &Path, taken_bytes: &[(usize, u64)], keeps_present: bool) -> Option<SnapshotRoom> {
+    let replicas = replicas(folder);
+    let present = new_copies(folder, &replicas, NewCopiesFor::Snapshot).into_iter().filter(|_| keeps_present);
+    let mut needs: Vec<(u64, PathBuf)> = present.map(|copy| (copy.needed_bytes(), copy.folder)).collect();
+    for &(place, bytes) in taken_bytes {
+        needs.push((bytes, folder.to_owned()));
+        let own = replicas.iter().find(|replica| replica.place == place && !replica.is_given);
+        // A new drive lacks the VM's folder.
+        let beside = own.and_then(|replica| replica.path.ancestors().skip(1).take(2).find(|folder| folder.exists()));
+        needs.extend(beside.filter(|beside| !share_blocks(folder, beside)).map(|beside| (bytes, beside.to_owned())));
+    }
+    sum_up(folder, &replicas, needs.into_iter())
+}
+
+fn sum_up(folder: &Path, replicas: &[Replica], needs: impl Iterator<Item = (u64, PathBuf)>) -> Option<SnapshotRoom> {
     let mut needed = BTreeMap::from([(device_of(folder)?, (folder.to_owned(), 0))]);
-    for copy in new_copies(folder, &replicas, copies) {
+    for (bytes, on) in needs {
         // A storage that is away gets no file.
-        let Some(device) = device_of(&copy.folder) else { continue };
-        let (_, bytes) = needed.entry(device).or_insert_with(|| (copy.folder.clone(), 0));
-        *bytes += copy.needed_bytes();
+        let Some(device) = device_of(&on) else { continue };
+        needed.entry(device).or_insert((on, 0)).1 += bytes;
     }
     let on_file_system = |(on, needed_bytes): (PathBuf, u64)| {
         let Storage { free_bytes, total_bytes } = storage(&on)?;
@@ -105,7 +124,7 @@ pub fn look(folder: &Path, copies: NewCopiesFor) -> Option<SnapshotRoom> {
         Some(NeededRoom { folder: on.display().to_string(), has_snapshots, needed_bytes, free_bytes, total_bytes })
     };
     let file_systems = needed.into_values().filter_map(on_file_system).collect();
-    Some(SnapshotRoom { file_systems, last_write_unix_ms: last_write(&replicas) })
+    Some(SnapshotRoom { file_systems, last_write_unix_ms: last_write(replicas) })
 }
 
 fn new_copies(folder: &Path, replicas: &[Replica], copies: NewCopiesFor) -> Vec<NewCopy> {

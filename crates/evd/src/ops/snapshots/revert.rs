@@ -1,34 +1,25 @@
-//! Gives the disks of a VM the content of a snapshot.
-//!
-//! ```text
-//! a copy is checked ─► the present state is kept as a snapshot ─► Revert: the VM can't start ─► each host restores its replicas ─► Reverted: only they are up to date
-//! ```
-//! If the work stops after `Revert`, the VM can't start until the next pool master or a person has finished the work.
-//!
-//! An earlier pool master can still be at work when the next one continues. So each change of the pool state is a step of the job, and names the record
-//! that it was decided by. The pool state refuses a late one. Otherwise the VM could lose what its guest has written since.
+//! Does the steps of the return to a snapshot that need hosts. `ev_core::backup_jobs` decides their order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use ev_api::{ApiError, ErrorCode};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::{Generation, HostId, SnapshotId, VmId};
 use ev_core::jobs::{Look, snapshot_taken};
-use ev_core::pool::{
-    Command, Member as PoolMember, PoolState, Snapshot, SnapshotChange, SnapshotPurpose, SnapshotStanding,
-};
+use ev_core::pool::{Member as PoolMember, Snapshot, SnapshotPurpose, SnapshotStanding};
 use ev_core::snapshots::Wanted;
-use ev_core::vm::Vm;
 use futures::future::join_all;
 
 use super::check;
-use super::take::{ATTEMPTS_MAX, take_now};
-use crate::between_hosts::{Restore, RestoreSnapshotHere};
+use super::take::take_now;
+use crate::between_hosts::{Prepare, PrepareRestoreHere, Restore, RestoreSnapshotHere, RevertVmHere};
 use crate::errors::internal;
-use crate::ops::{Call, jobs, resolve};
-use crate::pool::refusals;
+use crate::ops::{Call, resolve};
 use crate::remote;
 
+/// Longest wait for a host that only looks at its disks, or removes files.
+const ASK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Where files can't share blocks, the disks are copied.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Time between two checks of the snapshot of the present state.
@@ -63,52 +54,22 @@ impl Patience {
     }
 }
 
-/// The pool master's part of a job.
-///
-/// # Errors
-/// The disks are not, or not all, as they were in the snapshot: why.
-pub async fn carry_out(call: &Call, id: SnapshotId, job: Option<u64>) -> Result<(), ApiError> {
-    let mut attempt = 1;
-    loop {
-        match go_back(call, id, job).await {
-            // An earlier pool master was late and has finished it, or only the answer to the last step was lost.
-            Err(_) if jobs::is_begun(call, job) => return Ok(()),
-            Err(error) if may_pass(error.error) && attempt < ATTEMPTS_MAX => attempt += 1,
-            result => return result,
-        }
-    }
-}
+/// The result of each host.
+pub type OfHosts = BTreeMap<HostId, Result<(), ApiError>>;
 
-/// The VM was changed meanwhile, or nobody knows whether a step was committed.
-fn may_pass(error: ErrorCode) -> bool {
-    matches!(error, ErrorCode::Conflict | ErrorCode::NoMaster | ErrorCode::TimedOut)
-}
-
-/// Continues after the last step that is committed.
-async fn go_back(call: &Call, id: SnapshotId, job: Option<u64>) -> Result<(), ApiError> {
+/// Checks that one of these hosts can read its copy of the snapshot.
+pub async fn check_copy(call: &Call, id: SnapshotId, hosts: &BTreeSet<HostId>) -> Result<(), ApiError> {
     let state = call.state();
-    let vm = state.check_snapshot_revert(id).map_err(|refusal| refusals::of_state(&refusal))?;
-    // Hosts can still be restoring disks for an earlier attempt. All replicas must get their histories under one record.
-    if vm.reverting != Some(id) {
-        let off_at = vm.authority.generation;
-        let holders = holders(call, &state, vm, id);
-        let checked = tokio::time::timeout(RESTORE_TIMEOUT, check::on_hosts(call, &state, id, &holders)).await;
-        checked.map_err(|error| internal("waiting for the host", &error))??;
-        // Otherwise the replicas have a part of another snapshot already.
-        if vm.reverting.is_none() {
-            // Under another record, the present state can be another one.
-            let name = format!("before-revert-{}-{}", job.unwrap_or_default(), off_at.0);
-            keep_present(call, vm.id, &name).await?;
-        }
-        let revert = SnapshotChange::Revert { off_at };
-        jobs::step(call, job, Some(Command::Snapshot { id, change: revert })).await?;
-    }
-    let (hosts, at) = restore(call, id).await?;
-    jobs::step(call, job, Some(Command::Snapshot { id, change: SnapshotChange::Reverted { hosts, at } })).await
+    let hosts: Vec<&PoolMember> = state.hosts().filter(|host| hosts.contains(&host.id)).collect();
+    within(RESTORE_TIMEOUT, check::on_hosts(call, &state, id, &hosts)).await
+}
+
+async fn within(limit: Duration, work: impl Future<Output = Result<(), ApiError>>) -> Result<(), ApiError> {
+    tokio::time::timeout(limit, work).await.map_err(|error| internal("waiting for the host", &error))?
 }
 
 /// Takes a snapshot, and waits until the hosts have completed it. An earlier pool master may have taken it already.
-async fn keep_present(call: &Call, vm: VmId, name: &str) -> Result<(), ApiError> {
+pub async fn keep_present(call: &Call, vm: VmId, name: &str) -> Result<(), ApiError> {
     let known = call.state().snapshot_named(vm, name).map(|(_, known)| known.standing);
     if known != Some(SnapshotStanding::Taken) {
         take_now(call, vm, (name, SnapshotPurpose::Person), Wanted::default(), None).await?;
@@ -139,70 +100,68 @@ pub async fn completed(call: &Call, vm: VmId, name: &str, what: &str) -> Result<
             }
         };
         let message = format!("{what} of {} could not be kept: {why}", vm.name);
-        return Err(ApiError::new(ErrorCode::Refused, message).hint("the disks are unchanged"));
+        return Err(ApiError::new(ErrorCode::Refused, message));
     }
 }
 
-/// The hosts of the VM that can restore their copy now. One that is away or out of service gets its replicas from the other one later.
-fn holders<'a>(call: &Call, state: &'a PoolState, vm: &Vm, id: SnapshotId) -> Vec<&'a PoolMember> {
-    let has_copy = |host: HostId| state.snapshots.get(&id).is_some_and(|snapshot| snapshot.hosts.contains(&host));
-    let works = |host: HostId| call.member.is_online(host) && !state.is_at_rest(host);
-    state.hosts().filter(|host| vm.hosts.contains(&host.id) && has_copy(host.id) && works(host.id)).collect()
+/// Lets each host make the new files of all disks. Without a snapshot, each host removes them.
+pub async fn prepare(call: &Call, vm: VmId, id: Option<SnapshotId>, hosts: &BTreeSet<HostId>) -> OfHosts {
+    if call.state().features < FeatureLevel::SAFE_BACKUPS {
+        return hosts.iter().map(|host| (*host, Ok(()))).collect();
+    }
+    let limit = if id.is_some() { RESTORE_TIMEOUT } else { ASK_TIMEOUT };
+    let ask = |host: PoolMember| async move {
+        let question = PrepareRestoreHere { vm: vm.to_string(), what: Prepare { id } };
+        within(limit, remote::ask(&call.member, &host, question)).await
+    };
+    on_each(call, hosts, ask).await
 }
 
-/// Returns the hosts whose replicas have the snapshot's content, and the record under which they got it.
-async fn restore(call: &Call, id: SnapshotId) -> Result<(BTreeSet<HostId>, Generation), ApiError> {
+/// Lets each host give its replicas the snapshot's content.
+pub async fn replace(call: &Call, vm: VmId, id: SnapshotId, at: Generation, hosts: &BTreeSet<HostId>) -> OfHosts {
+    let ask = |host: PoolMember| async move {
+        let question = RestoreSnapshotHere { vm: vm.to_string(), what: Restore { id, at } };
+        within(RESTORE_TIMEOUT, remote::ask(&call.member, &host, question)).await
+    };
+    on_each(call, hosts, ask).await
+}
+
+/// A host whose replicas are all good has no older state to restore. It refuses only if it has begun to replace disks.
+pub async fn check_untouched(call: &Call, vm: VmId, host: HostId) -> Result<(), ApiError> {
     let state = call.state();
-    let snapshot = state.snapshots.get(&id).ok_or_else(|| gone(id))?;
-    let vm = state.vms.get(&snapshot.vm).ok_or_else(|| gone(id))?;
-    let at = vm.authority.generation;
-    let asked = holders(call, &state, vm, id).into_iter().map(|host| async move {
-        let restored = tokio::time::timeout(RESTORE_TIMEOUT, restore_on(call, host, vm.id, Restore { id, at })).await;
-        restored.map_err(|error| internal("waiting for the host", &error))?.map(|()| host.id)
+    let host = resolve::host(&state, &state.member_name(host))?;
+    within(ASK_TIMEOUT, async { remote::ask(&call.member, host, RevertVmHere { vm: vm.to_string() }).await.map(drop) })
+        .await
+}
+
+async fn on_each<F: Future<Output = Result<(), ApiError>>>(
+    call: &Call,
+    hosts: &BTreeSet<HostId>,
+    ask: impl Fn(PoolMember) -> F,
+) -> OfHosts {
+    let members: Vec<PoolMember> = call.state().hosts().filter(|host| hosts.contains(&host.id)).cloned().collect();
+    let ids: Vec<HostId> = members.iter().map(|host| host.id).collect();
+    let asked = members.into_iter().map(|host| {
+        let (id, name, answer) = (host.id, host.name.clone(), ask(host));
+        async move {
+            tokio::select! {
+                answer = answer => answer,
+                () = silence(call, id) => Err(ApiError::new(ErrorCode::Unreachable, format!("{name} does not answer"))),
+            }
+        }
     });
-    let (mut hosts, mut failure) = (BTreeSet::new(), None);
-    for answer in join_all(asked).await {
-        match answer {
-            Ok(host) => drop(hosts.insert(host)),
-            Err(error) => failure = Some(error),
-        }
-    }
-    if hosts.is_empty() {
-        let why = failure.map_or_else(|| "no host with a copy answers".to_owned(), |error| error.message);
-        let message = format!("the disks of {} are not restored yet: {why}", vm.name);
-        let hint = format!(
-            "until they are, the VM can't start. Repeat this: ev snapshot-revert {0} {1}. Or go back to another \
-             snapshot, such as the newest before-revert (ev snapshot-list {0}). If all hosts with a copy of \
-             the snapshot are lost for good, choose the host whose disks {0} keeps as they are now: ev vm-revert {0} \
-             --host HOST",
-            vm.name, snapshot.name
-        );
-        return Err(ApiError::new(ErrorCode::Refused, message).hint(hint));
-    }
-    Ok((hosts, at))
+    ids.into_iter().zip(join_all(asked).await).collect()
 }
 
-/// Asks again if only the daemon on the host was restarted: the VM's Availability Manager goes on with the disks.
-async fn restore_on(call: &Call, host: &PoolMember, vm: VmId, what: Restore) -> Result<(), ApiError> {
-    let mut silent_since = None;
-    loop {
-        let asked = Instant::now();
-        let answer = remote::ask(&call.member, host, RestoreSnapshotHere { vm: vm.to_string(), what }).await;
-        let Err(error) = answer else { return Ok(()) };
-        // No attempt to connect takes so long, so the host was there until now.
-        if asked.elapsed() >= SILENT_MAX {
-            silent_since = None;
-        }
-        let since = *silent_since.get_or_insert_with(Instant::now);
-        if error.error != ErrorCode::Unreachable || since.elapsed() >= SILENT_MAX {
-            return Err(error);
-        }
+/// Returns when the host has sent no heartbeat for [`SILENT_MAX`]. Its connection can stay open for much longer.
+async fn silence(call: &Call, host: HostId) {
+    let mut heard = Instant::now();
+    while heard.elapsed() < SILENT_MAX {
         tokio::time::sleep(LOOK).await;
+        if call.member.is_online(host) {
+            heard = Instant::now();
+        }
     }
-}
-
-fn gone(id: SnapshotId) -> ApiError {
-    ApiError::new(ErrorCode::NotFound, format!("the snapshot {id} is gone"))
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Looks whether the hosts have room for a snapshot, before it is taken.
 
+use std::path::Path;
 use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
@@ -9,6 +10,7 @@ use ev_core::size::DiskSize;
 use ev_core::snapshots::Plan;
 use ev_core::vm::Vm;
 
+use super::needs;
 use crate::between_hosts::{NeededRoom, NewCopiesFor, ShowSnapshotRoom};
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
@@ -80,6 +82,22 @@ pub async fn check_host(
         format!("free space there on {}, or make that file system larger", host.name)
     };
     refuse(ErrorCode::NoSpace, message, hint)
+}
+
+/// Checks this host's room for the restore of a backup over the VM with this folder. It can block.
+///
+/// # Errors
+/// A message that names the file system.
+pub fn check_for_backup(folder: &Path, taken_bytes: &[(usize, u64)], keeps_present: bool) -> Result<(), String> {
+    let room = needs::look_for_backup(folder, taken_bytes, keeps_present);
+    let room = room.ok_or_else(|| format!("the folder {} is missing: mount the storage default", folder.display()))?;
+    let Some(full) = room.file_systems.iter().find(|on| !has_room(on)) else { return Ok(()) };
+    let [needed, free, reserve] = [full.needed_bytes, full.free_bytes, reserve_bytes(full)].map(DiskSize);
+    Err(format!(
+        "the restore needs {needed} in {}, but {free} are free, and {reserve} must stay free for running VMs: free space there, or \
+         restore the backup as a new VM (--name, --host)",
+        full.folder
+    ))
 }
 
 fn reserve_bytes(on: &NeededRoom) -> u64 {

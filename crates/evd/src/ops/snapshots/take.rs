@@ -96,7 +96,7 @@ pub async fn carry_out(call: &Call, vm: VmId, name: &str, wanted: Wanted, job: O
 }
 
 /// Whether a repeated attempt can succeed without any action by a person.
-pub fn may_pass(error: ErrorCode) -> bool {
+fn may_pass(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::Refused
