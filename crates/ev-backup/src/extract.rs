@@ -1,5 +1,7 @@
 //! Copies files out of a backup's disks. `guestfish` reads the guest's file systems in a small VM, without privileges or a network.
 
+mod archive;
+
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -137,14 +139,14 @@ impl Guestfish {
             match field("st_mode: ") & libc::S_IFMT {
                 libc::S_IFDIR => {
                     self.ask(&format!("tar-out \"/{escaped}\" {OUTPUT} numericowner:true"))?;
-                    append_folder(&mut archive, path)?;
+                    archive::append_folder(&mut archive, path, File::open(OUTPUT)?)?;
                 }
                 libc::S_IFREG => {
                     self.ask(&format!("download \"/{escaped}\" {OUTPUT}"))?;
                     let mut header = Header::new_gnu();
                     header.set_entry_type(EntryType::Regular);
                     header.set_size(fs::metadata(OUTPUT)?.len());
-                    header.set_mode(field("st_mode: ") & !libc::S_IFMT);
+                    header.set_mode(field("st_mode: ") & archive::KEPT_MODE);
                     header.set_uid(field("st_uid: ").into());
                     header.set_gid(field("st_gid: ").into());
                     header.set_mtime(field("st_mtime_sec: ").into());
@@ -155,21 +157,4 @@ impl Guestfish {
         }
         archive.finish()
     }
-}
-
-/// Copies the files, folders and links of guestfish's tar file, and puts `folder` before their names.
-fn append_folder(archive: &mut Builder<&File>, folder: &Path) -> io::Result<()> {
-    let below = |path: &Path| folder.join(path).components().collect::<PathBuf>();
-    for entry in tar::Archive::new(BufReader::new(File::open(OUTPUT)?)).entries()? {
-        let entry = entry?;
-        let (mut header, path) = (entry.header().clone(), below(&entry.path()?));
-        let link = entry.link_name()?.unwrap_or_default().into_owned();
-        match header.entry_type() {
-            EntryType::Regular | EntryType::Directory => archive.append_data(&mut header, path, entry)?,
-            EntryType::Symlink => archive.append_link(&mut header, path, link)?,
-            EntryType::Link => archive.append_link(&mut header, path, below(&link))?,
-            _ => {}
-        }
-    }
-    Ok(())
 }
