@@ -21,6 +21,8 @@ pub enum Need {
     /// KVM that runs ordinary guests.
     Kvm,
     Vlans,
+    /// A kernel that mounts NFS and SMB, and serves NFS.
+    Shares,
     /// A kernel that tells which pages a guest has written, for Level 3 and moves.
     Tracking,
     /// Node and npm, for the console and the TypeScript client.
@@ -76,6 +78,8 @@ pub fn need_of(name: &str) -> Option<Need> {
         Some(Need::KvmDevice)
     } else if function.contains("an_s3_server") {
         Some(Need::Micromamba)
+    } else if function.starts_with("an_nfs_share_") || function.starts_with("an_smb_share_") {
+        Some(Need::Shares)
     } else if WITH_VLANS.contains(&function) {
         Some(Need::Vlans)
     } else if name.starts_with("console::") || name.starts_with("typescript::") || function.ends_with("in_the_console")
@@ -98,6 +102,9 @@ impl Need {
             Self::Vlans => {
                 (!has_vlans()).then_some("this machine's kernel has no VLANs (`cargo xtask test --kvm` runs them)")
             }
+            Self::Shares => {
+                (!has_shares()).then_some("this machine's kernel lacks NFS or SMB (`cargo xtask test --kvm` runs them)")
+            }
             Self::Tracking => {
                 let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
                 (!tracks_memory(&release)).then_some(
@@ -111,7 +118,7 @@ impl Need {
 
     /// Whether `--kvm` runs the tests with this need.
     pub fn is_for_kvm(self) -> bool {
-        matches!(self, Self::KvmDevice | Self::Kvm | Self::Vlans)
+        matches!(self, Self::KvmDevice | Self::Kvm | Self::Vlans | Self::Shares)
     }
 
     /// Fails at once if this machine lacks what a whole tier needs.
@@ -137,6 +144,14 @@ fn tracks_memory(release: &str) -> bool {
 pub fn has_vlans() -> bool {
     let script = "ip link add up0 type veth peer name up1 && ip link add link up0 name tagged type vlan id 5";
     Command::new("unshare").args(["--net", "sh", "-c", script]).output().is_ok_and(|output| output.status.success())
+}
+
+/// Whether the kernel has the three file systems, or can load them.
+pub fn has_shares() -> bool {
+    let known = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
+    let can_load =
+        |name| Command::new("modprobe").args(["--dry-run", name]).output().is_ok_and(|output| output.status.success());
+    ["nfs", "nfsd", "cifs"].into_iter().all(|name| known.split_whitespace().any(|word| word == name) || can_load(name))
 }
 
 /// One test, and how to start it.
@@ -259,6 +274,7 @@ mod tests {
         );
         assert_eq!(need_of("checkpoint::tests::a_unit_test"), None);
         assert_eq!(need_of("console::a_page_is_shown"), Some(Need::Node));
+        assert_eq!(need_of("tools::shares::an_smb_share_is_a_target"), Some(Need::Shares));
         assert_eq!(need_of("kvm::job::tests::a_unit_test"), None);
     }
 }

@@ -1,24 +1,20 @@
 //! Opens a repository, or makes a new one.
 
 use ev_backup::order::{Answer, Cause};
-use serde::Deserialize;
 
 use crate::failure::Result;
 use crate::restic::Restic;
+use crate::target::Folder;
 
 pub fn run(restic: &Restic, create: bool) -> Result<Answer> {
-    #[derive(Deserialize)]
-    struct Config {
-        id: String,
-    }
-    let read = |is_new| {
-        restic.json(&["cat", "config"]).map(|Config { id }| Answer::Opened { repository: id, is_new, place: None })
-    };
-    match read(false) {
+    restic.accept_any_repository();
+    let (repository, is_new) = match restic.repository() {
         Err(failure) if create && failure.cause == Cause::NoRepository => {
+            restic.local().map_or(Ok(()), Folder::create)?;
             restic.text(&["init", "--repository-version=2"])?;
-            read(true)
+            (restic.repository()?, true)
         }
-        outcome => outcome,
-    }
+        outcome => (outcome?, false),
+    };
+    Ok(Answer::Opened { repository, is_new, place: restic.local().map(Folder::place).transpose()? })
 }

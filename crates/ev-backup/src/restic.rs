@@ -1,30 +1,43 @@
 //! Runs restic.
 
+mod identity;
+pub mod jail;
+pub mod tool;
+
 use std::collections::VecDeque;
 use std::fs::{self, DirBuilder};
 use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::atomic::AtomicBool;
 
+use ev_backup::location::Location;
 use ev_backup::order::{Cause, Target};
 use serde::de::DeserializeOwned;
 
+use self::jail::{Jail, Plan};
 use crate::catalog::escape;
 use crate::failure::{Context, Result, cause_of, explain, fail, is_hopeless};
-use crate::target::{Access, access};
+use crate::target::{Access, Folder, access};
 use crate::{kernel, manifest, watchdog};
 
 /// The lines of a child's messages that are kept. Earlier ones are dropped.
 const LINES_MAX: usize = 1000;
 /// A failure quotes the end of these messages, up to this length.
 const QUOTED_MAX_BYTES: usize = 700;
-/// The exit code of `env` if it does not find a program.
-const NOT_INSTALLED: i32 = 127;
+/// What restic says if Linux does not follow a link for it.
+const LINK_REFUSED: &str = "too many levels of symbolic links";
+const LINK_CURE: &str = "the target has a symbolic link, which Evenkeel does not follow. Remove the link that restic names. \
+                         If you made it, put the real file or folder in its place";
 
 pub struct Restic {
     pub target: Target,
+    location: Location,
     access: Access,
+    jail: Jail,
+    /// Whether children may use the repository without a further look at its ID.
+    is_identified: AtomicBool,
     /// This host's folder for this target.
     pub cache: PathBuf,
     /// A folder in memory that only this program and its children see.
@@ -33,19 +46,35 @@ pub struct Restic {
 
 impl Restic {
     pub fn new(target: &Target, cache: &Path) -> Result<Self> {
-        let cache = std::path::absolute(cache).context("find the cache")?;
-        let cache = cache.join(&manifest::hash(target.location.as_bytes())[..16]);
-        // restic leaves everything below its cache out of a backup.
-        let private = cache.with_file_name("private");
-        for folder in [&cache, &private] {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(folder)
-                .context(format!("make {}", folder.display()))?;
+        let location = Location::parse_stored(&target.location)
+            .or_else(|error| fail(Cause::Other, format!("{error}: {}", error.hint())))?;
+        let make = |name: &str| {
+            let folder = cache.join(name);
+            let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
+            made.and_then(|()| folder.canonicalize()).context(format!("make {}", folder.display()))
+        };
+        // restic leaves everything below its cache out of a backup. It does not see the third folder.
+        let (cache, private, hidden) =
+            (make(&manifest::hash(target.location.as_bytes())[..16])?, make("private")?, make("hidden")?);
+        for folder in [&private, &hidden] {
+            let flags = libc::MS_NOSYMFOLLOW | libc::MS_NODEV | libc::MS_NOSUID | libc::MS_NOEXEC;
+            kernel::mount(Path::new("ev-backup"), folder, c"tmpfs", flags).context("make a folder in memory")?;
         }
-        kernel::mount(Path::new("ev-backup"), &private, c"tmpfs", 0).context("make a folder in memory")?;
-        Ok(Self { target: target.clone(), access: access(target, &private)?, cache, private })
+        let mut plan = Plan::new(&hidden.join("jail"), location.kind())?;
+        let access = access(target, &location, &mut plan, &hidden)?;
+        let (jail, is_identified) = (plan.close(&cache, &private)?, AtomicBool::new(target.repository.is_none()));
+        Ok(Self { target: target.clone(), location, access, jail, is_identified, cache, private })
+    }
+
+    /// The repository of a target that is a folder or a share. Linux follows no link below this path.
+    ///
+    /// It is for children that [`watchdog::command`] starts. restic has another path for it.
+    pub fn local_folder(&self) -> Option<&Path> {
+        self.local().map(Folder::path)
+    }
+
+    pub fn local(&self) -> Option<&Folder> {
+        self.access.folder.as_ref()
     }
 
     /// Makes a folder in [`Self::private`].
@@ -54,11 +83,14 @@ impl Restic {
         fs::create_dir_all(&folder).context("make a folder in memory").map(|()| folder)
     }
 
-    /// `wrapper` is a command that starts restic.
+    /// restic runs in its jail, where `folder` must be [`Self::cache`], [`Self::private`] or a folder below them.
+    /// `wrapper` is a command that starts restic. It runs in the jail too, but has root's capabilities.
     pub fn command(&self, folder: &Path, wrapper: &[&str], arguments: &[&str]) -> Command {
         // A child that entered the view before `exec` would still hold the view's device, and could wait for itself.
         let mut command = watchdog::command("env");
-        command.arg("--chdir").arg(folder).args(wrapper).arg("restic").args(&self.access.arguments);
+        command.arg("--chdir").arg(folder).args(wrapper);
+        self.jail.start_restic(&mut command);
+        command.args(&self.access.arguments);
         command.arg("--cache-dir").arg(&self.cache).args(arguments).envs(self.access.environment.iter().cloned());
         // restic has buffers for each processor that it uses.
         command.env("TMPDIR", &self.cache).env("GOMAXPROCS", "2").env("GOGC", "40");
@@ -80,7 +112,20 @@ impl Restic {
     }
 
     /// Gives restic's output to `read`. Also returns restic's messages.
-    pub fn run<T>(&self, mut command: Command, read: impl FnOnce(&mut dyn Read) -> Result<T>) -> (Result<T>, String) {
+    ///
+    /// The first call checks that the location has the expected repository.
+    pub fn run<T>(&self, command: Command, read: impl FnOnce(&mut dyn Read) -> Result<T>) -> (Result<T>, String) {
+        match self.identify(&command) {
+            Ok(()) => self.run_unchecked(command, read),
+            Err(failure) => (Err(failure), String::new()),
+        }
+    }
+
+    fn run_unchecked<T>(
+        &self,
+        mut command: Command,
+        read: impl FnOnce(&mut dyn Read) -> Result<T>,
+    ) -> (Result<T>, String) {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = match watchdog::spawn(&mut command).context("start restic") {
             Ok(child) => child,
@@ -89,7 +134,10 @@ impl Restic {
         let (mut output, errors) = child.stdout.take().zip(child.stderr.take()).expect("both are pipes");
         // A check must go on after the first damage, to find all of it.
         let is_patient = command.get_args().any(|argument| argument == "check");
-        let listener = std::thread::spawn(move || listen(errors, |line| !is_patient && is_hopeless(line)));
+        let must_end = move |line: &str| {
+            !is_patient && (is_hopeless(line) || line.contains("retrying") && line.contains(LINK_REFUSED))
+        };
+        let listener = std::thread::spawn(move || listen(errors, must_end));
         let outcome = read(&mut output);
         let has_refused = outcome.is_err() && output.read(&mut [0]).is_ok_and(|bytes| bytes > 0);
         if has_refused {
@@ -97,20 +145,35 @@ impl Restic {
         }
         let _ = io::copy(&mut output, &mut io::sink());
         let (messages, was_interrupted) = listener.join().expect("the listener does not panic");
+        let location = self.location.to_string();
+        let messages = match self.local_folder() {
+            Some(path) => {
+                messages.replace(&*path.to_string_lossy(), jail::REPOSITORY).replace(jail::REPOSITORY, &location)
+            }
+            None => messages,
+        };
         let outcome = watchdog::wait(&mut child).context("wait for restic").and_then(|status| match status.code() {
             _ if has_refused => outcome,
             Some(0) if !was_interrupted => outcome,
-            Some(NOT_INSTALLED) => fail(Cause::Other, "restic is not installed. Run `apt install restic`"),
             _ => {
-                let cause = cause_of(&messages.replace(&self.target.location, ""));
-                fail(cause, format!("{} (restic, {status}: {})", explain(cause), quote(&self.hide_secrets(&messages))))
+                // The errors of a share whose server has gone can look like damage.
+                self.local().map_or(Ok(()), Folder::require_answer)?;
+                let cause = cause_of(&messages.replace(&location, ""));
+                let why = if messages.contains(LINK_REFUSED) { LINK_CURE } else { explain(cause) };
+                fail(cause, format!("{why} (restic, {status}: {})", quote(&self.hide_secrets(&messages))))
             }
         });
         (outcome, messages)
     }
 
     fn hide_secrets(&self, text: &str) -> String {
-        let secrets = self.target.secret.iter().chain([&self.target.key]).filter(|secret| !secret.is_empty());
+        let secrets = self
+            .target
+            .secret
+            .iter()
+            .chain(&self.target.proxy)
+            .chain([&self.target.key])
+            .filter(|secret| !secret.is_empty());
         secrets.fold(text.to_owned(), |text, secret| text.replace(secret, "***").replace(&escape(secret), "***"))
     }
 }

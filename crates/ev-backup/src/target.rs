@@ -1,77 +1,90 @@
-//! Gives restic the location and the secrets of a target, through its environment and through files in memory.
+//! Gives restic the location and the secrets of a target, through its environment and through files in its jail.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+mod folder;
+mod share;
+mod ssh;
+
 use std::path::Path;
 
+use ev_backup::location::{Kind, Location};
 use ev_backup::order::{Cause, Target};
 
-use crate::catalog::escape;
-use crate::failure::{Context, Result, fail};
-use crate::watchdog::search_path;
+pub use self::folder::Folder;
+use crate::failure::{Result, fail};
+use crate::restic::jail::{self, Plan};
 
-const INHERITED: [&str; 7] =
-    ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy", "AWS_DEFAULT_REGION"];
+/// The variables of evd that apply to a target without a proxy of its own.
+const PROXY_VARIABLES: [&str; 6] = ["HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy"];
+const REGION_VARIABLE: &str = "AWS_DEFAULT_REGION";
 
 #[derive(Default)]
 pub struct Access {
     pub environment: Vec<(&'static str, String)>,
     pub arguments: Vec<String>,
+    /// `None`: restic talks to the server itself.
+    pub folder: Option<Folder>,
 }
 
-pub fn access(target: &Target, private: &Path) -> Result<Access> {
+/// An empty text counts as none.
+fn given(text: &Option<String>) -> Option<&str> {
+    text.as_deref().filter(|text| !text.is_empty())
+}
+
+/// `hidden` is a folder in memory that restic does not see.
+pub fn access(target: &Target, location: &Location, plan: &mut Plan, hidden: &Path) -> Result<Access> {
     if target.key.is_empty() {
         return fail(Cause::WrongKey, "the recovery key is empty");
     }
     let mut access = Access::default();
-    let mut location = target.location.clone();
-    let account = target.user.clone().zip(target.secret.clone());
-    let account = account.filter(|(user, secret)| !user.is_empty() && !secret.is_empty());
-    match (target.location.split_once(':'), account) {
-        _ if location.starts_with('/') => {}
-        (Some(("sftp", place)), _) if !place.trim_start_matches('/').starts_with('-') && !place.contains("@-") => {
-            write_ssh(target, private)?;
-            access.environment.push(("PATH", format!("{}:{}", private.display(), search_path())));
+    match location.kind() {
+        Kind::Folder => access.folder = Some(Folder::attach(location, location.path().into(), plan)?),
+        Kind::Nfs | Kind::Smb => {
+            access.folder = Some(Folder::attach(location, share::mount(target, location, hidden)?, plan)?);
+            // The signals with which Go interrupts its threads can make calls fail on a share.
+            access.environment.push(("GODEBUG", "asyncpreemptoff=1".to_owned()));
         }
-        (Some(("s3", _)), Some((user, secret))) => {
-            access.environment.extend([("AWS_ACCESS_KEY_ID", user), ("AWS_SECRET_ACCESS_KEY", secret)]);
+        Kind::Sftp => ssh::prepare(target, location, plan)?,
+        Kind::S3 => {
+            access.add_s3(target)?;
+            access.add_web(target, plan)?;
         }
-        // restic would ask the metadata service of a cloud for keys.
-        (Some(("s3", _)), None) => return fail(Cause::Other, "an S3 target needs an access key and a secret key"),
-        (Some(("rest", _)), Some((user, secret))) => {
-            location = location.replacen("://", &format!("://{}:{}@", escape(&user), escape(&secret)), 1);
+        Kind::Rest => {
+            location.socket().map_or(Ok(()), |socket| plan.show(Path::new(socket)))?;
+            access.add_web(target, plan)?;
         }
-        (Some(("rest", _)), None) => {}
-        _ => return fail(Cause::Other, "a location must be /FOLDER, sftp:USER@HOST:FOLDER, s3:URL or rest:URL"),
     }
-    if let Some(trust) = &target.trust {
-        let path = private.join("trust");
-        write(&path, trust)?;
-        access.arguments.extend((!location.starts_with("sftp:")).then(|| format!("--cacert={}", path.display())));
-    }
-    access.environment.extend([("RESTIC_REPOSITORY", location), ("RESTIC_PASSWORD", target.key.clone())]);
-    access.environment.extend(INHERITED.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?))));
+    let repository = match access.folder {
+        Some(_) => jail::REPOSITORY.to_owned(),
+        None => location.for_restic(given(&target.user), given(&target.secret)),
+    };
+    access.environment.extend([("RESTIC_REPOSITORY", repository), ("RESTIC_PASSWORD", target.key.clone())]);
     Ok(access)
 }
 
-/// restic 0.14 passes no options to `ssh`, so it gets a script of that name. Without a key or a known host, root's own apply.
-fn write_ssh(target: &Target, private: &Path) -> Result<()> {
-    let mut options = "-oBatchMode=yes -oStrictHostKeyChecking=yes -oUpdateHostKeys=no -oControlPath=none".to_owned();
-    if let Some(key) = &target.secret {
-        write(&private.join("key"), key)?;
-        options += " -oIdentitiesOnly=yes -i key";
+impl Access {
+    fn add_s3(&mut self, target: &Target) -> Result<()> {
+        // restic would ask the metadata service of a cloud for keys.
+        let Some((user, secret)) = given(&target.user).zip(given(&target.secret)) else {
+            return fail(Cause::Other, "an S3 target needs an access key and a secret key");
+        };
+        self.environment.extend([("AWS_ACCESS_KEY_ID", user.to_owned()), ("AWS_SECRET_ACCESS_KEY", secret.to_owned())]);
+        let region = given(&target.region).map(str::to_owned).or(std::env::var(REGION_VARIABLE).ok());
+        self.environment.extend(region.map(|region| (REGION_VARIABLE, region)));
+        self.arguments.extend(target.is_virtual_host.then(|| "--option=s3.bucket-lookup=dns".to_owned()));
+        Ok(())
     }
-    if target.trust.is_some() {
-        options += " -oUserKnownHostsFile=trust -oGlobalKnownHostsFile=/dev/null";
-    }
-    let script = format!("#!/bin/sh\ncd \"${{0%/*}}\" && exec setpriv --pdeathsig=KILL /usr/bin/ssh {options} \"$@\"");
-    write(&private.join("ssh"), &script)
-}
 
-/// OpenSSH refuses a key with a byte order mark, with CRLF, or without its last line break.
-fn write(path: &Path, text: &str) -> Result<()> {
-    let text = text.trim_start_matches('\u{feff}').trim().replace('\r', "");
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o700).open(path);
-    file.and_then(|mut file| writeln!(file, "{text}")).context(format!("write {}", path.display()))
+    fn add_web(&mut self, target: &Target, plan: &Plan) -> Result<()> {
+        if let Some(trust) = given(&target.trust) {
+            self.arguments.push(format!("--cacert={}", plan.give("trust", trust)?));
+        }
+        match given(&target.proxy) {
+            Some(proxy) => self.environment.extend(["HTTPS_PROXY", "HTTP_PROXY"].map(|name| (name, proxy.to_owned()))),
+            None => {
+                let inherited = PROXY_VARIABLES.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
+                self.environment.extend(inherited);
+            }
+        }
+        Ok(())
+    }
 }

@@ -9,6 +9,7 @@ mod disk;
 mod installer;
 pub mod kernel;
 pub mod machine;
+mod share_servers;
 mod tiny;
 
 use std::fs;
@@ -24,11 +25,12 @@ pub fn folder() -> PathBuf {
     target().join("guests")
 }
 
-/// Makes the guests that are not there yet.
+/// Makes the guests that are not there yet, and gets the servers that may need an emulated machine.
 pub fn make() -> Result<()> {
     make_small()?;
     tiny::ensure_for_pc()?;
     cloud::ensure()?;
+    share_servers::ensure()?;
     make_debian()
 }
 

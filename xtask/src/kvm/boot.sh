@@ -23,7 +23,7 @@ mkdir -p "$TARGET"
 mount -t 9p -o trans=virtio,msize=512000,ro,cache=loose target "$TARGET"
 mkdir -p /lib/modules
 ln -sfn "$MODULES" "/lib/modules/$(uname -r)"
-modprobe --all kvm_amd tun loop
+modprobe --all kvm_amd tun loop fuse
 groupadd --force kvm
 chgrp kvm /dev/kvm
 chmod 660 /dev/kvm

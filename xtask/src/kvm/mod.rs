@@ -131,16 +131,18 @@ fn why_not_here() -> Option<&'static str> {
         Some("this machine's kernel is too old for Level 3")
     } else if !speed::boots_under_kvm() {
         Some("this machine's KVM does not boot Linux")
+    } else if !needs::has_shares() {
+        Some("this machine's kernel lacks NFS or SMB")
     } else {
         (!needs::has_vlans()).then_some("this machine's kernel has no VLANs")
     }
 }
 
-/// Runs those of these tests that need KVM or VLANs, each although another one has failed.
+/// Runs those of these tests that need KVM, VLANs or shares, each although another one has failed.
 pub fn test(selected: &[Test]) -> Result<()> {
     let tests: Vec<&Test> =
         selected.iter().filter(|test| needs::need_of(&test.name).is_some_and(Need::is_for_kvm)).collect();
-    ensure!(!tests.is_empty(), "none of the selected tests needs KVM or VLANs: run them without --kvm");
+    ensure!(!tests.is_empty(), "none of the selected tests needs KVM, VLANs or shares: run them without --kvm");
     let runner = Runner::new(&target().join("debug"))?;
     let job =
         |test: &&Test| runner.job(&test.name, &test.program, &test.folder, &["--exact", &test.name, "--nocapture"]);

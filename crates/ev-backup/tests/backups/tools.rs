@@ -1,5 +1,10 @@
 //! Uses real servers on loopback as targets, and guestfish for single files.
 
+mod confinement;
+mod identity;
+mod shares;
+mod web;
+
 use std::net::TcpStream;
 use std::process::Command;
 
@@ -8,6 +13,7 @@ use ev_backup::order::{Cause, Work};
 use crate::place::{MIB, Place, Running, path, shell, wait_until, with_place};
 
 const SECRET: &str = "p@ss/w:rd%+1";
+const REFUSALS: [Cause; 3] = [Cause::Other, Cause::Denied, Cause::Unreachable];
 
 /// Something that xtask has put into the build folder.
 fn unpacked(name: &str) -> String {
@@ -31,25 +37,31 @@ fn store_and_restore(place: &mut Place) {
     place.run(Work::Verify { percent: 100 }).unwrap();
     let secret = place.target.secret.replace("a mistaken secret".to_owned());
     let refusal = place.run(Work::Open { create: true }).unwrap_err();
-    assert!(refusal.cause == Cause::Other && !refusal.text.contains("mistaken"), "{refusal:?}");
+    assert!(REFUSALS.contains(&refusal.cause) && !refusal.text.contains("mistaken"), "{refusal:?}");
     place.target.secret = secret;
+}
+
+/// root's home is `/run/home`. The server has the key `/run/host`, and admits the key `/run/user`.
+fn serve_sftp() -> Running {
+    shell(
+        "mount -t tmpfs none /run; mkdir -p /run/sshd /run/home/.ssh; \
+         for key in host user other; do ssh-keygen -qt ed25519 -N '' -f /run/$key; done",
+    );
+    shell(
+        "printf 'root:*:0:0::/run/home:/bin/sh\\nsshd:*:99:99::/run:/bin/false\\n' >users; mount --bind users /etc/passwd",
+    );
+    shell("echo 'root:*:::::::' >shadow; mount --bind shadow /etc/shadow");
+    serve(&format!(
+        "env LD_LIBRARY_PATH='{0}/lib/x86_64-linux-gnu' '{0}/sbin/sshd' -De -f /dev/null -h /run/host -oStrictModes=no \
+         -oListenAddress=127.0.0.1:8000 -oAuthorizedKeysFile=/run/user.pub '-oSubsystem=sftp internal-sftp'",
+        unpacked("backup-servers/usr")
+    ))
 }
 
 #[test]
 fn openssh_is_a_target_only_with_its_known_host_key() {
     with_place(|mut place| {
-        shell(
-            "mount -t tmpfs none /run; mkdir /run/sshd; for key in host user; do ssh-keygen -qt ed25519 -N '' -f /run/$key; done",
-        );
-        shell(
-            "printf 'root:*:0:0::/run:/bin/sh\\nsshd:*:99:99::/run:/bin/false\\n' >users; mount --bind users /etc/passwd",
-        );
-        shell("echo 'root:*:::::::' >shadow; mount --bind shadow /etc/shadow");
-        let _server = serve(&format!(
-            "env LD_LIBRARY_PATH='{0}/lib/x86_64-linux-gnu' '{0}/sbin/sshd' -De -f /dev/null -h /run/host -oStrictModes=no \
-             -oListenAddress=127.0.0.1:8000 -oAuthorizedKeysFile=/run/user.pub '-oSubsystem=sftp internal-sftp'",
-            unpacked("backup-servers/usr")
-        ));
+        let _server = serve_sftp();
         place.target.location = format!("sftp://root@127.0.0.1:8000/{}", path("repository").display());
         place.target.secret = Some(format!("\u{feff}{}", shell("cat /run/user").replace('\n', "\r\n")));
         place.target.trust = Some(format!("[127.0.0.1]:8000 {}", shell("cat /run/host.pub")));
@@ -57,7 +69,29 @@ fn openssh_is_a_target_only_with_its_known_host_key() {
         place.forget(0, 1).unwrap();
         assert_eq!(place.list().len(), 1);
         place.target.trust = Some(format!("[127.0.0.1]:8000 {}", shell("cat /run/user.pub")));
-        assert_eq!(place.run(Work::List).unwrap_err().cause, Cause::Other);
+        assert!(REFUSALS.contains(&place.run(Work::List).unwrap_err().cause));
+    });
+}
+
+#[test]
+fn the_settings_of_roots_ssh_apply_but_its_keys_only_to_a_target_without_a_key() {
+    with_place(|mut place| {
+        let _server = serve_sftp();
+        place.create();
+        shell(
+            "cd /run/home/.ssh; echo \"[127.0.0.1]:8000 $(cat /run/host.pub)\" >/run/known; ln -s /run/known known_hosts; \
+             echo 'Include /run/settings' >config; \
+             printf 'Host Nas Far\\nHostName 127.0.0.1\\nPort 8000\\nIdentityFile /run/user\\nHost Far\\nProxyJump Nas\\n' >/run/settings",
+        );
+        let mut open = |host: &str, key: Option<&str>| {
+            place.target.location = format!("sftp:{host}:{}", path("repository").display());
+            place.target.secret = key.map(|name| shell(&format!("cat /run/{name}")));
+            place.run(Work::Open { create: false })
+        };
+        open("Nas", None).unwrap();
+        open("Nas", Some("user")).unwrap();
+        open("Far", Some("user")).unwrap();
+        assert!(open("Nas", Some("other")).unwrap_err().text.contains("Permission denied"));
     });
 }
 
@@ -111,6 +145,7 @@ fn files_and_folders_of_a_guest_are_extracted() {
         shell(
             "mkdir -p scratch out guest/etc guest/bin guest/srv/data; cd guest; echo '/dev/sda / ext4 rw 0 0' >etc/fstab; \
              echo one >'etc/ä \"b\" | c'; chown 7:8 etc/*c; echo two >srv/data/a; ln srv/data/a srv/b; ln -s b srv/c; \
+             chmod 6755 etc/*c srv/b; \
              truncate -s 32M ../disk; mkfs.ext4 -q -d . ../disk",
         );
         place.run(Work::Open { create: true }).unwrap();
@@ -130,6 +165,6 @@ fn files_and_folders_of_a_guest_are_extracted() {
         assert!(extract(Some("/dev/sda"), &["/absent"]).unwrap_err().text.contains("/absent: No such file"));
         extract(None, &["/etc/ä \"b\" | c", "/srv/"]).unwrap();
         shell("tar -C out -xf files.tar; diff -r guest/srv out/srv; rmdir scratch");
-        assert_eq!(shell("cat out/etc/*; stat -c %u:%g out/etc/*"), "one\n7:8");
+        assert_eq!(shell("cat out/etc/*; stat -c %u:%g:%a out/etc/* out/srv/b"), "one\n7:8:755\n0:0:755");
     });
 }
