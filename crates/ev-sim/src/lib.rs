@@ -5,6 +5,7 @@
 
 pub mod alone;
 pub mod availability;
+pub mod backups;
 pub mod checkpoint;
 pub mod isolation;
 pub mod joint;

@@ -2,6 +2,7 @@
 
 mod alone;
 mod availability;
+mod backups;
 mod checkpoint;
 mod isolation;
 mod joint;

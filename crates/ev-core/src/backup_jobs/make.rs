@@ -138,8 +138,8 @@ impl Make {
         let vm = self.vm(state)?;
         let mut hosts: Vec<HostId> = taken.hosts.intersection(online).copied().collect();
         let is_active = |host: &HostId| vm.authority.active == Some(*host);
-        if state.replicas_differ(vm) {
-            hosts.retain(is_active);
+        if let Some(right) = state.only_right_host(vm, taken.unix_ms) {
+            hosts.retain(|host| *host == right);
             if hosts.is_empty() {
                 return self.retry(Reason::ReplicasDiffer);
             }

@@ -268,15 +268,17 @@ impl PoolState {
         (reader == Some(host) || self.features < FeatureLevel::SAFE_BACKUPS).then_some(base)
     }
 
-    /// Whether the last comparison has found differences between the replicas that are not repaired.
+    /// The only host with the guest's bytes, if the replicas are known to have differed at this time. A later repair changes no snapshot.
     #[must_use]
-    pub fn replicas_differ(&self, vm: &Vm) -> bool {
+    pub fn only_right_host(&self, vm: &Vm, unix_ms: u64) -> Option<HostId> {
         let mut compared = vm.config.all_disks().filter_map(|(_, disk)| self.compared.get(&disk.id));
-        vm.hosts.len() > 1 && compared.any(|last| !last.is_repaired())
+        let last =
+            compared.find(|last| last.different_bytes > 0 && (!last.is_repaired() || last.unix_ms >= unix_ms))?;
+        last.right.or(vm.authority.active).filter(|_| vm.hosts.len() > 1)
     }
 
     /// Deletes the snapshots that no backup needs, and begins the listings and checks that are due.
-    pub(crate) fn backup_chores(&self, unix_ms: u64, out: &mut Vec<Command>) {
+    pub fn backup_chores(&self, unix_ms: u64, out: &mut Vec<Command>) {
         let is_own =
             |one: &Snapshot| one.purpose == SnapshotPurpose::Backup && one.standing != SnapshotStanding::Deleted;
         for (id, snapshot) in self.snapshots.iter().filter(|(_, snapshot)| is_own(snapshot)) {
