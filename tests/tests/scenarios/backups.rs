@@ -1,7 +1,9 @@
 //! Backups of running guests, and the ways back from them.
 
 mod database;
+mod restores;
 mod series;
+mod targets;
 
 use std::path::Path;
 use std::time::Duration;
