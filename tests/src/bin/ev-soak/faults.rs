@@ -1,10 +1,13 @@
 //! The faults of a soak run, and how each is mended.
 
+use std::path::Path;
+
 use ev_lab::{Direction, DiskKind, Flaw, Lab, LabError, Network, RepairKind};
 use fastrand::Rng;
 
 use crate::checks::Forecast;
 use crate::site::HOSTS;
+use crate::target::Damage;
 
 const QUORUM_SERVER: &str = "q1";
 
@@ -17,14 +20,15 @@ pub enum Fault {
     Unplugged(&'static str),
     BadLink(Network, Flaw),
     Crash(&'static str, &'static str),
+    BadTarget(Damage),
 }
 
 impl Fault {
     /// A drive is replaced by a blank one only if the forecast says that no data is on that host alone.
-    pub fn choose(rng: &mut Rng, forecast: Option<&Forecast>) -> Self {
+    pub fn choose(rng: &mut Rng, target: &Path, forecast: Option<&Forecast>) -> Self {
         let host = rng.choice(HOSTS).expect("two");
         let link = rng.choice([Network::Private1, Network::Private2]).expect("two");
-        match rng.u8(..14) {
+        match rng.u8(..17) {
             0..=2 => Self::PowerCut(vec![host]),
             3 => Self::PowerCut(HOSTS.to_vec()),
             4 => Self::PowerCut([&HOSTS[..], &[QUORUM_SERVER]].concat()),
@@ -38,6 +42,7 @@ impl Fault {
             9 => Self::Cut(vec![Network::Management, Network::Private1, Network::Private2]),
             10 => Self::Unplugged(host),
             11 | 12 => Self::BadLink(link, if rng.bool() { Flaw::NoJumboFrames } else { Flaw::Loss(5) }),
+            14.. => Self::BadTarget(Damage::choose(rng, target)),
             _ => Self::Crash(host, if rng.bool() { "evd" } else { "ev-am" }),
         }
     }
@@ -51,6 +56,7 @@ impl Fault {
             Self::Cut(_) | Self::Unplugged(_) => "cut network",
             Self::BadLink(..) => "link that drops frames",
             Self::Crash(..) => "crashed program",
+            Self::BadTarget(_) => "damaged backup target",
         }
     }
 
@@ -71,6 +77,10 @@ impl Fault {
                 lab.spoil(*link, *flaw)
             }
             Self::Crash(host, program) => lab.kill_program(host, program).map(drop),
+            Self::BadTarget(damage) => {
+                damage.begin().expect("the target's files can be changed");
+                Ok(())
+            }
         }
     }
 
@@ -84,6 +94,10 @@ impl Fault {
                 lab.heal().and_then(|()| HOSTS.iter().try_for_each(|host| lab.set_mtu(host, *link, 1_500)))
             }
             Self::Crash(..) => Ok(()),
+            Self::BadTarget(damage) => {
+                damage.end().expect("the target gets its files back");
+                Ok(())
+            }
         }
     }
 }

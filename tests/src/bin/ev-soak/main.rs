@@ -13,6 +13,7 @@ mod import;
 mod operations;
 mod pager;
 mod site;
+mod target;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -59,14 +60,14 @@ fn main() {
 fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
     let (has_operation, has_fault) =
         rng.choice([(true, false), (true, true), (true, true), (false, true)]).expect("four");
-    let (mut happened, mut blank) = (Vec::new(), None);
+    let (mut happened, mut blank, mut has_hit_target) = (Vec::new(), None, false);
     site.begin_round();
     let operation = has_operation.then(|| Operation::begin(site, rng, number));
     if has_fault {
         std::thread::sleep(Duration::from_millis(rng.u64(FAULT_AFTER_MS)));
         // An operation changes the pool, so the forecast holds only in a round without one.
         let forecast = operation.is_none().then(|| checks::Forecast::now(site));
-        let fault = Fault::choose(rng, forecast.as_ref());
+        let fault = Fault::choose(rng, &site.lab.outside("backups").join("nas"), forecast.as_ref());
         eprintln!("    {fault:?}");
         fault.begin(site.lab).expect("the lab can do it");
         std::thread::sleep(Duration::from_millis(rng.u64(FAULT_LASTS_MS)));
@@ -80,9 +81,13 @@ fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
         if let Fault::DeadDrive(host, _, RepairKind::Blank) = fault {
             blank = Some(host);
         }
+        has_hit_target = matches!(fault, Fault::BadTarget(_));
         happened.push(format!("fault: {}", fault.name()));
     }
     happened.extend(operation.map(|operation| operation.end(site)));
+    if has_hit_target {
+        target::check_again(site);
+    }
     checks::after_round(site, blank);
     happened
 }

@@ -135,10 +135,12 @@ fn check_restored(site: &Site<'_>, backup: &str, is_done: bool) {
 
 /// Each backup that was ever listed still has the state of its time.
 pub fn restore_all(site: &Site<'_>) {
-    for backup in site.backups.keys() {
-        site.pool.ok("h1", &["backup-restore", backup, "--name", CLONE, "--wait"]);
-        check_restored(site, backup, true);
-    }
+    site.backups.keys().for_each(|backup| restore(site, backup));
+}
+
+pub fn restore(site: &Site<'_>, backup: &str) {
+    site.pool.ok("h1", &["backup-restore", backup, "--name", CLONE, "--wait"]);
+    check_restored(site, backup, true);
 }
 
 fn delete_clone(site: &Site<'_>, is_done: bool, check: impl FnOnce(&VmView)) {
