@@ -3,6 +3,7 @@
 mod alerts;
 mod alone;
 mod authority;
+mod backup_jobs;
 mod backups;
 mod boot;
 mod causes;
