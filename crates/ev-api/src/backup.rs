@@ -143,3 +143,29 @@ pub struct BackupFiles {
     /// Such as `/dev/sda2`. Absent: the file systems of the installed system.
     pub file_system: Option<String>,
 }
+
+/// The restore of a pool's own settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingsRestore {
+    /// The id of a backup. Absent: the target's newest backup, and that of another pool first.
+    pub backup: Option<String>,
+    /// `pool`, `networks`, `users`, `receivers` or `schedules`. Empty: all of them.
+    #[serde(default)]
+    pub only: Vec<String>,
+    /// Nothing is changed, and the answer says what would be restored.
+    #[serde(default)]
+    pub is_plan: bool,
+}
+
+/// The settings that were restored from a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SettingsRestored {
+    pub backup: String,
+    pub taken: Timestamp,
+    /// The pool that made the backup.
+    pub pool: Option<String>,
+    /// Each object in words, such as `the receiver ops`.
+    pub restored: Vec<String>,
+    /// Names each object that is left out, with the reason.
+    pub notes: Vec<String>,
+}

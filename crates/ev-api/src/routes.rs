@@ -8,7 +8,8 @@ use crate::VersionView;
 use crate::audit::{AuditNewest, AuditVerified, AuditView};
 use crate::backup::{
     BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetAdded, BackupTargetSet,
-    BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, RecoveryKey,
+    BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, RecoveryKey, SettingsRestore,
+    SettingsRestored,
 };
 use crate::certificate::{CertificateSet, CertificateView};
 use crate::devices::DevicesChange;
@@ -339,6 +340,8 @@ crate::routes! { documented
     VerifyBackups: Post "/v1/backup-targets/{name}/verify" [name] (how: BackupVerify) -> Done, Operate, Pool, Master;
     /// Restores each VM of a target that the pool lacks.
     RestoreBackups: Post "/v1/backup-targets/{name}/restore" [name] {which: BackupsChosen} -> BackupsRestoring, Administer, Pool, Master;
+    /// Adds the users, receivers, schedules, networks and settings of a backup that the pool lacks.
+    RestoreSettings: Post "/v1/backup-targets/{name}/settings" [name] (how: SettingsRestore) -> SettingsRestored, GrantAccess, Pool, Master;
     /// Backs a VM up. The VM keeps running.
     MakeBackup: Post "/v1/vms/{vm}/backups" [vm] (how: BackupMake) -> Done, Operate, Vm, Master;
     /// Lists the backups, the oldest first.

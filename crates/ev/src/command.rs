@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod backup_settings;
 mod certificate;
 mod check;
 mod cloud_init;

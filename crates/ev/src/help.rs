@@ -28,7 +28,7 @@ const GROUPS: [(&str, &str); 15] = [
     ("Snapshots", "snapshot-list snapshot-revert snapshot-clone snapshot-export snapshot-delete"),
     (
         "Backups",
-        "vm-backup backup-list backup-restore backup-files backup-restore-all backup-verify backup-delete \
+        "vm-backup backup-list backup-restore backup-files backup-restore-all backup-restore-settings backup-verify backup-delete \
          backup-target-list backup-target-add backup-key-confirm backup-target-set backup-target-remove",
     ),
     ("Schedules", "schedule-list schedule-add schedule-set schedule-remove"),

@@ -355,4 +355,7 @@ pub struct BackedUpVm {
     /// The same for each disk, by its number. Release 0.2 did not record it.
     #[serde(default)]
     pub disk_bytes: Vec<(usize, u64)>,
+    /// The pool's own settings, with their secrets. They are read apart, so that a fault in them stops no restore of the VM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<serde_json::Value>,
 }

@@ -65,6 +65,7 @@ impl PoolState {
             Command::Schedule { name, change } => self.change_schedule(unix_ms, &name, *change),
             Command::OtherPools { change } => self.change_other_pools(change),
             Command::UserSet { name, grants } => self.set_user(unix_ms, name, grants),
+            Command::UserRestore { name, user } => self.restore_user(unix_ms, name, *user),
             Command::UserInvite { name, invitation } => self.invite_user(&name, invitation),
             Command::UserPassword { invitation, password } => self.set_password(unix_ms, &invitation, password),
             Command::UserRemove { name } => self.remove_user(&name),

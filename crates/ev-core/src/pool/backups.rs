@@ -10,6 +10,7 @@
 
 mod heirs;
 pub(super) mod listing;
+pub(super) mod saved;
 pub(super) mod work;
 
 use std::collections::{BTreeMap, BTreeSet};

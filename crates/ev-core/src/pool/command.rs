@@ -10,7 +10,7 @@ use super::access::audit::AuditMark;
 use super::access::keys::{KeyHash, SharedKeysInfo};
 use super::access::second_factor::{FactorChange, SignInCode};
 use super::access::tokens::{Token, TokenRights};
-use super::access::users::{HandOver, Invitation, Session};
+use super::access::users::{HandOver, Invitation, Session, User};
 use super::access::web::{OwnCertificate, WebAuthority};
 use super::author::Author;
 use super::backups::BackupChange;
@@ -102,6 +102,11 @@ pub enum Command {
     UserSet {
         name: String,
         grants: Vec<Grant>,
+    },
+    /// Adds a user of a backup, with the password and the second factor.
+    UserRestore {
+        name: String,
+        user: Box<User>,
     },
     UserInvite {
         name: String,
@@ -483,7 +488,7 @@ impl Command {
             Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
             Self::Backups { change, .. } => change.needs(),
-            Self::JobCancel { .. } => FeatureLevel::SAFE_BACKUPS,
+            Self::JobCancel { .. } | Self::UserRestore { .. } => FeatureLevel::SAFE_BACKUPS,
             Self::VmHardware { change, .. } => change.needs(),
             Self::VmAuthority { change, .. } => change.needs(),
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,

@@ -154,6 +154,9 @@ impl PoolState {
             Command::UserSet { name, grants } => {
                 note(pool, EventKind::UserSet { name: name.clone(), role: highest(grants) })
             }
+            Command::UserRestore { name, user } => {
+                note(pool, EventKind::UserSet { name: name.clone(), role: highest(&user.grants) })
+            }
             Command::UserInvite { name, .. } => note(pool, EventKind::UserInvited { name: name.clone() }),
             Command::UserRemove { name } => note(pool, EventKind::UserRemoved { name: name.clone() }),
             Command::SecondFactor { user, change: FactorChange::On { .. } } => {

@@ -56,6 +56,7 @@ pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, 
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use author::Author;
 pub use backups::listing::{BACKUP_UNSEALED, Flaw, ListState, Listing};
+pub use backups::saved::{LeftOut, Missing, SavedSettings, SettingsPart};
 pub use backups::work::{BackupWork, Consent, backup_snapshot_name};
 pub use backups::{
     BACKUP_TARGETS_MAX, BACKUP_VANISHED, BACKUPS_MAX, Backup, BackupAccess, BackupChange, BackupId, BackupRun,

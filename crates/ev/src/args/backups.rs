@@ -97,6 +97,26 @@ pub enum BackupCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Restore the users, receivers, schedules, networks and settings that the pool lacks
+    #[command(
+        name = "backup-restore-settings",
+        after_help = "Examples:
+  ev backup-restore-settings nas
+  ev backup-restore-settings nas --only networks,users"
+    )]
+    RestoreSettings {
+        /// Name of the target
+        name: String,
+        /// The backup whose settings are restored; the newest if not given
+        #[arg(long, value_name = "BACKUP")]
+        from: Option<String>,
+        /// Only some of these: pool, networks, users, receivers, schedules
+        #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+        only: Vec<String>,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
     /// Check the backups of a target
     #[command(
         name = "backup-verify",

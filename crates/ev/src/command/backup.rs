@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ev_api::backup::{
     BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetSet, BackupVerify, BackupsChosen,
-    RecoveryKey,
+    RecoveryKey, SettingsRestore,
 };
 use ev_api::client::Client;
 use ev_api::routes::{
@@ -38,6 +38,10 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
         }
         BackupCommand::TargetAdd { name, location, access } => {
             return add(client, format, name, settings(Some(location), access)?).await;
+        }
+        BackupCommand::RestoreSettings { name, from, only, yes } => {
+            let how = SettingsRestore { backup: from, only, is_plan: false };
+            return super::backup_settings::restore(client, format, name, how, yes).await;
         }
         BackupCommand::Files { backup, paths, into, file_system } => {
             return files(client, format, backup, BackupFiles { paths, file_system }, &into).await;

@@ -272,6 +272,7 @@ fn backups_and_targets(routes: Routes) -> Routes {
         .on(async |call, ConfirmRecoveryKey { name, copy }| targets::confirm(&call, &name, copy).await)
         .on(async |call, VerifyBackups { name, how }| backups::verify(&call, &name, how).await)
         .on(async |call, RestoreBackups { name, which }| restore::begin_all(&call, &name, which).await)
+        .on(async |call, RestoreSettings { name, how }| backups::settings::restore(&call, &name, how).await)
         .on(async |call, MakeBackup { vm, how }| backups::begin(&call, &vm, how).await)
         .on(async |call, ListBackups {}| Ok(backups::list(&call)))
         .on(async |call, DeleteBackup { id, how }| backups::delete(&call, &id, how).await)

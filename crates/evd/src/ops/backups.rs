@@ -10,6 +10,7 @@ pub mod here;
 mod new_vm;
 mod orders;
 pub mod restore;
+pub mod settings;
 pub mod targets;
 mod tidy;
 

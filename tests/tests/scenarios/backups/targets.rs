@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use ev_api::backup::BackupTargetView;
-use ev_tests::{Pool, TestLab};
+use ev_api::schedule::ScheduleView;
+use ev_api::user::UserInvited;
+use ev_tests::{Api, Pool, Server, TestLab};
+use serde_json::json;
 
 use super::restores::{assert_content, import, refusal, stall, working_job};
 use super::{add_target, back_up, listed, text, wait_for_alert};
@@ -152,4 +155,52 @@ fn drives_take_turns_in_one_folder_and_the_absent_one_is_away() {
     assert!(listed(pool).len() == 3 && listed(pool).iter().all(|backup| backup.damaged.is_none()));
     let alerts = pool.ok("h1", &["alert-list", "--output", "json"]);
     assert!(!alerts.contains("backups-"), "{alerts}");
+}
+
+#[test]
+fn a_new_pool_gets_the_users_receivers_schedules_and_networks_of_the_lost_one() {
+    const PASSWORD: &str = "seven gulls row past the mill";
+    let folder = tempfile::tempdir_in("/var/tmp").unwrap();
+    let old = TestLab::up(1, 1);
+    let pool = Pool::of_hosts(&old);
+    add_target(pool, folder.path());
+    pool.ok("h1", &["network-add", "plant", "--mtu", "1400"]);
+    pool.ok("h1", &["pool-set", "--keep-deleted", "3d"]);
+    pool.ok("h1", &["vm-create", "a", "--memory", "64", "--disk", "8M", "--nic", "plant"]);
+    pool.ok("h1", &["schedule-add", "nightly", "backup", "--vm", "a", "--to", "nas", "--every", "month"]);
+    let invited: UserInvited = pool.json("h1", &["user-add", "anna", "--role", "operator"]);
+    let accept = json!({ "secret": invited.link.unwrap().rsplit_once('/').unwrap().1, "password": PASSWORD });
+    assert!(Api::of(&old, "h1").unwrap().ask("POST", "/v1/invitations", &accept.to_string()).unwrap());
+    let (secret, url) = (folder.path().join("secret"), format!("http://{}/hook", Server::at(&old, 8080)));
+    fs::write(&secret, "the secret of the webhook").unwrap();
+    pool.ok("h1", &["notify-add", "webhook", &url, "--secret-file", text(&secret)]);
+    back_up(pool, "a");
+    let shown = |pool: Pool<'_>| {
+        let schedules: Vec<ScheduleView> = pool.json("h1", &["schedule-list"]);
+        (
+            schedules.into_iter().map(|one| (one.what, one.when, one.keeps)).collect::<Vec<_>>(),
+            pool.ok("h1", &["pool-set"]),
+        )
+    };
+    let before = shown(pool);
+    drop(old);
+
+    let lab = TestLab::up(1, 1);
+    let pool = Pool::of_hosts(&lab);
+    let server = Server::start(&lab, "hook_server.py", "http", 8080, &["the secret of the webhook", "0"]);
+    open(pool, folder.path());
+    refusal(pool, &["backup-restore-settings", "nas"], "the user anna (operator)");
+    assert!(!pool.ok("h1", &["user-list"]).contains("anna"), "the plan has changed the pool");
+    assert!(!pool.ok("h1", &["backup-restore-settings", "nas", "--only", "Networks", "--yes"]).contains("anna"));
+    pool.ok("h1", &["backup-restore-settings", "nas", "--yes"]);
+    assert!(pool.ok("h1", &["backup-restore-settings", "nas"]).contains("nothing to restore"));
+    pool.ok("h1", &["backup-restore-all", "nas", "--wait"]);
+    assert_eq!(shown(pool), before);
+    let signs_in = |password| {
+        let body = json!({ "user": "anna", "password": password }).to_string();
+        Api::of(&lab, "h1").unwrap().ask("POST", "/v1/sign-in", &body).unwrap()
+    };
+    assert!(signs_in(PASSWORD) && !signs_in("another one"));
+    pool.ok("h1", &["notify-test"]);
+    assert!(server.messages().concat().contains("This is a test"), "{:?}", server.messages());
 }

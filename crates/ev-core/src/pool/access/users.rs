@@ -154,6 +154,21 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
+    pub(in crate::pool) fn restore_user(
+        &mut self,
+        unix_ms: u64,
+        name: String,
+        saved: User,
+    ) -> Result<Outcome, Refusal> {
+        if self.users.contains_key(&name) {
+            return Err(Refusal::NameTaken(name));
+        }
+        self.set_user(unix_ms, name.clone(), saved.grants)?;
+        let user = self.user(&name)?;
+        (user.password, user.second_factor) = (saved.password, saved.second_factor);
+        Ok(Outcome::Done)
+    }
+
     pub(in crate::pool) fn invite_user(&mut self, name: &str, invitation: Invitation) -> Result<Outcome, Refusal> {
         self.user(name)?.invitation = Some(invitation);
         Ok(Outcome::Done)

@@ -28,6 +28,7 @@ pub fn of(call: &Call, vm: VmId, snapshot: SnapshotId, _target: &BackupTarget) -
         networks,
         taken_bytes: 0,
         disk_bytes: Vec::new(),
+        pool: Some(super::settings::save(call)?),
     };
     Ok((described, taken.unix_ms))
 }

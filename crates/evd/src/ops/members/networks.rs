@@ -102,7 +102,7 @@ fn known_settings(state: &PoolState, settings: NetworkSettings) -> Result<pool::
 }
 
 /// Asks each host whether it can use its uplink. One that is down says so later, by an alert.
-async fn check_uplinks(call: &Call, network: &Network) -> Result<(), ApiError> {
+pub async fn check_uplinks(call: &Call, network: &Network) -> Result<(), ApiError> {
     let member = &call.member;
     let state = member.state();
     if network.settings.is_default() {
