@@ -291,6 +291,17 @@ async fn a_snapshot_is_the_same_on_both_hosts_and_the_disks_go_back_to_it() {
 
     serial.send("s").await;
     until("the guest's end", || pair.pool.since().is_none()).await;
+    // A preparation changes no replica, and one that fails or is dropped leaves no file.
+    let (new, prepare) = (pair.one.file("disk-0.raw.restored"), |id| pair.one.call(AmCall::SnapshotPrepare { id }));
+    std::fs::create_dir(&new).unwrap();
+    assert!(matches!(prepare(Some(id)).await, AmAnswer::Refused(_)));
+    std::fs::remove_dir(&new).unwrap();
+    assert_eq!(prepare(Some(id)).await, AmAnswer::Done);
+    let bytes = [&new, &pair.one.file("disk-0.raw")].map(|file| std::fs::read(file).unwrap()[512]);
+    assert_eq!((bytes, pair.one.file("restored").exists()), ([b'b', b'c'], false));
+    assert_eq!(prepare(None).await, AmAnswer::Done);
+    until("the end of the new file", || !new.exists()).await;
+    assert_eq!(prepare(Some(id)).await, AmAnswer::Done);
     pair.pool.snapshot(id, SnapshotChange::Revert { off_at: pair.pool.vm().authority.generation });
     let vm = pair.pool.vm();
     for host in [&pair.one, &pair.two] {
