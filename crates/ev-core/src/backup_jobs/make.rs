@@ -128,8 +128,9 @@ impl Make {
     fn take_snapshot(&mut self, state: &PoolState) -> Result<Step, Reason> {
         self.repository.clone_from(&state.backup_target(&self.target)?.repository);
         self.stage = Stage::Snapshotting;
-        let name = backup_snapshot_name(self.job);
-        Ok(Step::Do(Deed::TakeSnapshot { vm: self.vm, name, no_freeze: self.no_freeze }))
+        // A copy that is known to be wrong must not exist, because a later attempt could no longer tell.
+        let (name, host) = (backup_snapshot_name(self.job), state.only_right_host(self.vm(state)?, u64::MAX));
+        Ok(Step::Do(Deed::TakeSnapshot { vm: self.vm, name, host, no_freeze: self.no_freeze }))
     }
 
     /// The host that can read only the changes comes first, then the standby.

@@ -98,8 +98,8 @@ pub enum Deed {
     TakeTurn { target: String },
     /// Answer: `Chosen`, with those of the backups that have expired by now.
     ChooseExpired { target: String, ids: Vec<BackupId> },
-    /// Answer: `Snapshot`. It uses the snapshot of an earlier attempt, if that has this name.
-    TakeSnapshot { vm: VmId, name: String, no_freeze: bool },
+    /// Answer: `Snapshot`. It uses the snapshot of an earlier attempt, if that has this name. `host`: only there.
+    TakeSnapshot { vm: VmId, name: String, host: Option<HostId>, no_freeze: bool },
     /// Checks that the pool can give the described VM its networks and hardware.
     CheckHardware { vm: VmId },
     /// Adds the described VM to the pool state.

@@ -26,8 +26,10 @@ impl World {
             Deed::Discard { hosts, .. } => hosts.into_iter().for_each(|host| self.host(host).prepared = None),
             Deed::TakeTurn { .. } | Deed::CheckHardware { .. } | Deed::CreateVm { .. } | Deed::FinishVm { .. } => {}
             Deed::ChooseExpired { target, ids } => return Ok(Answer::Chosen(self.state.spare_backups(&target, &ids))),
-            Deed::TakeSnapshot { name, .. } => return self.take(name, SnapshotPurpose::Backup).map(Answer::Snapshot),
-            Deed::KeepPresent { name, .. } => drop(self.take(name, SnapshotPurpose::Person)?),
+            Deed::TakeSnapshot { name, host, .. } => {
+                return self.take(name, host, SnapshotPurpose::Backup).map(Answer::Snapshot);
+            }
+            Deed::KeepPresent { name, .. } => drop(self.take(name, None, SnapshotPurpose::Person)?),
             Deed::AwaitSnapshot { name, .. } => {
                 let Some((id, _)) = self.state.snapshot_named(VM, &name) else { return fault(Cause::Refused) };
                 let holder = self.online().into_iter().find(|host| self.hosts[host].snapshots.contains_key(&id));
@@ -49,13 +51,14 @@ impl World {
         }
     }
 
-    fn take(&mut self, name: String, purpose: SnapshotPurpose) -> Result<SnapshotId, Fault> {
+    fn take(&mut self, name: String, only: Option<HostId>, purpose: SnapshotPurpose) -> Result<SnapshotId, Fault> {
         let online = self.online();
         let known = self.state.snapshot_named(VM, &name);
         if let Some((id, _)) = known.filter(|(_, known)| known.is_complete() && !known.hosts.is_disjoint(&online)) {
             return Ok(id);
         }
-        let hosts = &self.good_hosts() & &online;
+        let mut hosts = &self.good_hosts() & &online;
+        hosts.retain(|host| only.is_none_or(|only| only == *host));
         if hosts.is_empty() || self.vm().reverting.is_some() {
             return fault(Cause::Refused);
         }

@@ -173,8 +173,8 @@ pub async fn check_present(call: &Call, state: &PoolState, vm: &Vm) -> Result<()
 ///
 /// # Errors
 /// No host has completed a copy.
-pub async fn take_for_backup(call: &Call, vm: VmId, name: &str, no_freeze: bool) -> Result<SnapshotId, ApiError> {
-    let (state, wanted) = (call.state(), Wanted { no_freeze, ..Wanted::default() });
+pub async fn take_for_backup(call: &Call, vm: VmId, name: &str, wanted: Wanted) -> Result<SnapshotId, ApiError> {
+    let state = call.state();
     let is_usable = |known: &Snapshot| {
         let is_there = known.hosts.union(&known.unfinished).any(|host| call.member.is_online(*host));
         known.standing == SnapshotStanding::Taken && is_there

@@ -2,6 +2,7 @@
 
 use ev_api::ApiError;
 use ev_core::backup_jobs::{Answer, Deed};
+use ev_core::snapshots::Wanted;
 use tokio::sync::OwnedMutexGuard;
 
 use super::driver::fault_of;
@@ -38,8 +39,9 @@ impl<'a> Deeds<'a> {
                 let spare = state.spare_backups(&target, &ids).into_iter();
                 return Ok(Answer::Chosen(spare.filter(|id| is_expired(&state, id)).collect()));
             }
-            Deed::TakeSnapshot { vm, name, no_freeze } => {
-                return Box::pin(take_for_backup(call, vm, &name, no_freeze)).await.map(Answer::Snapshot);
+            Deed::TakeSnapshot { vm, name, host, no_freeze } => {
+                let wanted = Wanted { host, force: false, no_freeze };
+                return Box::pin(take_for_backup(call, vm, &name, wanted)).await.map(Answer::Snapshot);
             }
             Deed::CheckHardware { vm } => drop(new_vm::hardware(call, old?, vm, &mut Vec::new())?),
             Deed::CreateVm { vm, name, host, has_labels } => {
