@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::work::backup_snapshot_name;
 use super::{BACKUP_VANISHED, BACKUPS_MAX, Backup, BackupChange, BackupId};
 use crate::features::FeatureLevel;
 use crate::ids::VmId;
-use crate::pool::jobs::JobKind;
+use crate::pool::jobs::{Job, JobKind};
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 
@@ -142,8 +143,9 @@ impl PoolState {
         // Later on, an unknown backup without a seal is under way or was interrupted.
         let is_first = self.backup_targets.get(target).is_some_and(|known| known.list.is_unknown);
         let keeps_pools = self.features >= FeatureLevel::SAFE_BACKUPS;
-        let new =
-            listed.into_iter().filter(|(id, (_, flaw))| (is_first || flaw.is_none()) && !self.backups.contains_key(id));
+        let new = listed.into_iter().filter(|(id, (backup, flaw))| {
+            (is_first || flaw.is_none()) && !self.backups.contains_key(id) && !self.may_be_in_the_making(backup)
+        });
         let marked = |(id, (backup, flaw)): (BackupId, (Backup, Option<Flaw>))| {
             let damaged = flaw.map(|flaw| damage_of(flaw).to_owned());
             (id, Backup { damaged, pool: backup.pool.filter(|_| keeps_pools), ..backup })
@@ -156,6 +158,17 @@ impl PoolState {
         }
         found.sort_by_key(|(id, _)| ranks[id]);
         found
+    }
+
+    /// Only its job may list such a backup. Otherwise a person could delete it, and the job would then list it as good.
+    fn may_be_in_the_making(&self, backup: &Backup) -> bool {
+        let makes_it = |(number, job): (u64, &Job)| {
+            let snapshot = self.snapshot_named(backup.vm, &backup_snapshot_name(number));
+            let is_its_time =
+                job.begun_unix_ms <= backup.unix_ms || snapshot.is_some_and(|(_, one)| one.unix_ms == backup.unix_ms);
+            job.vm == Some(backup.vm) && matches!(job.kind, JobKind::Backup { .. }) && is_its_time
+        };
+        backup.pool == self.backup_author() && self.open_jobs().any(makes_it)
     }
 
     /// The disks that this pool's interrupted backups have left in the target. The pool has never listed them as backups.
