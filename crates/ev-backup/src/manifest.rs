@@ -6,7 +6,6 @@ use std::ops::Range;
 use ev_backup::order::{Answer, Cause};
 use serde::{Deserialize, Serialize};
 
-use crate::catalog;
 use crate::failure::{Result, fail};
 use crate::restic::Restic;
 
@@ -35,7 +34,7 @@ pub struct Stored {
 pub struct Part {
     /// restic sees it as the time of the last change.
     pub stamp: u32,
-    /// Empty until the part has been read.
+    /// Empty until the part has been read, and in a backup that has lost its seal.
     pub blake3: String,
 }
 
@@ -45,6 +44,11 @@ pub fn hash(data: &[u8]) -> String {
 
 pub fn length(data: &[u8]) -> u64 {
     data.len().try_into().expect("a length has at most 64 bits")
+}
+
+/// The path of a part in the snapshot with the disks.
+pub fn path_of(name: &str, part: u64) -> String {
+    format!("{name}/{:06}/{:03}", part / PARTS_PER_FOLDER, part % PARTS_PER_FOLDER)
 }
 
 impl Stored {
@@ -63,13 +67,11 @@ impl Stored {
 }
 
 impl Manifest {
-    pub fn load(restic: &Restic, id: &str) -> Result<Self> {
-        if !catalog::is_id(id) {
-            return fail(Cause::Other, format!("{id:?} does not identify a backup. `ev backup-list` shows all"));
-        }
-        let manifest: Self = restic.json(&["dump", &catalog::tag(catalog::SEALS, id), "latest", NAME])?;
+    /// `seal` has the ID of the seal's snapshot, and options for restic.
+    pub fn load(restic: &Restic, seal: &[&str]) -> Result<Self> {
+        let manifest: Self = restic.json(&[&["dump"], seal, &[NAME]].concat())?;
         if manifest.version != VERSION {
-            return fail(Cause::Other, format!("a newer Evenkeel has made backup {id}. Upgrade this host"));
+            return fail(Cause::Other, "a newer Evenkeel has made the backup. Upgrade this host");
         }
         Ok(manifest)
     }

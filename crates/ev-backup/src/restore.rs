@@ -1,4 +1,6 @@
 //! Reads the files of a backup from `restic dump`, and checks each part against the manifest.
+//!
+//! Nothing comes from this host's cache, which could hide a loss in the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,15 +12,18 @@ use std::path::{Path, PathBuf};
 use ev_backup::order::Cause;
 use rustix::fs::{Advice, AtFlags, CWD, Mode, OFlags, fadvise, linkat};
 
-use crate::failure::{Context, Result, fail};
-use crate::manifest::{Manifest, PART_BYTES, PARTS_PER_FOLDER, Stored, hash, length};
+use crate::backup::{self, Backup};
+use crate::failure::{Context, Result, fail, is_bad_file};
+use crate::manifest::{Manifest, PART_BYTES, PARTS_PER_FOLDER, Stored, hash, length, path_of};
 use crate::restic::Restic;
-use crate::watchdog;
+use crate::{repair, watchdog};
 
 /// A block of zeros becomes a hole.
 const ZEROS: [u8; 4096] = [0; 4096];
 /// A file is flushed after this number of parts, so that a guest's flush never waits for more.
 const UNFLUSHED_PARTS_MAX: u64 = 8;
+/// The reading of a file starts again if a part fails once and then works. After this number of starts, it fails.
+const STARTS_MAX: usize = 3;
 
 /// A file that gets its name only when it is complete. So a killed program leaves nothing behind.
 pub struct Unnamed {
@@ -58,7 +63,14 @@ fn flush(file: &File) -> io::Result<()> {
 }
 
 pub fn run(restic: &Restic, id: &str, files: &BTreeMap<String, PathBuf>) -> Result<Manifest> {
-    let manifest = Manifest::load(restic, id)?;
+    backup::with(restic, id, |backup| write(restic, backup, files))
+}
+
+fn write(
+    restic: &Restic,
+    Backup { disks, manifest, .. }: Backup,
+    files: &BTreeMap<String, PathBuf>,
+) -> Result<Manifest> {
     let mut outputs = Vec::new();
     for (name, path) in files {
         let stored =
@@ -69,7 +81,7 @@ pub fn run(restic: &Restic, id: &str, files: &BTreeMap<String, PathBuf>) -> Resu
     for (name, stored, Unnamed { file, path, .. }) in &outputs {
         let (action, mut written) = (format!("write {}", path.display()), 0);
         file.set_len(stored.bytes).context(&action)?;
-        read(restic, &[id], name, stored, |offset, data| {
+        read(restic, &disks, name, stored, |offset, data| {
             write_sparse(file, offset, data).context(&action)?;
             written += 1;
             if written % UNFLUSHED_PARTS_MAX == 0 { flush(file).context(&action) } else { Ok(()) }
@@ -79,43 +91,57 @@ pub fn run(restic: &Restic, id: &str, files: &BTreeMap<String, PathBuf>) -> Resu
     Ok(manifest)
 }
 
-/// Proves that the target has all data of a backup. This host's cache could hide a loss.
-pub fn read_back(restic: &Restic, id: &str, manifest: &Manifest) -> Result<()> {
+/// Proves that the target has all data of the snapshot `disks`.
+pub fn read_back(restic: &Restic, disks: &str, manifest: &Manifest) -> Result<()> {
     watchdog::expect(manifest.files.values().map(Stored::data_bytes).sum());
-    manifest.files.iter().try_for_each(|(name, stored)| read(restic, &["--no-cache", id], name, stored, |_, _| Ok(())))
+    manifest.files.iter().try_for_each(|(name, stored)| read(restic, disks, name, stored, |_, _| Ok(())))
 }
 
-/// Gives each part to `take`, with its offset.
+/// Gives each part to `take` once, with its offset. It reports damage only if a part fails twice.
 fn read(
     restic: &Restic,
-    snapshot: &[&str],
+    disks: &str,
     name: &str,
     stored: &Stored,
     mut take: impl FnMut(u64, &[u8]) -> Result<()>,
 ) -> Result<()> {
-    let (folder, action) = (format!("/{name}"), format!("read {name} from the backup"));
-    let command =
-        restic.command(&restic.cache, &[], &[&["dump", "--no-lock", "--quiet"], snapshot, &[&folder]].concat());
-    let mut missing: BTreeSet<u64> = stored.parts.keys().copied().collect();
-    let unpack = |output: &mut dyn Read| {
-        let mut data = Vec::new();
-        for entry in tar::Archive::new(output).entries().context(&action)? {
-            let entry = entry.context(&action)?;
-            let Some(number) = number_of(&entry.path_bytes()).filter(|number| missing.remove(number)) else { continue };
-            data.clear();
-            entry.take(PART_BYTES).read_to_end(&mut data).context(&action)?;
-            check_part(name, stored, number, &data)?;
-            take(stored.range(number).start, &data)?;
-            watchdog::advance(length(&data));
-        }
-        Ok(())
+    let action = format!("read {name} from the backup");
+    let dump = |path: &str| {
+        restic.command(&restic.cache, &[], &["dump", "--no-lock", "--no-cache", "--quiet", disks, &format!("/{path}")])
     };
-    restic.run(command, unpack).0?;
-    missing.first().map_or(Ok(()), |number| fail(Cause::Damaged, format!("the backup lacks part {number} of {name}")))
+    let mut missing: BTreeSet<u64> = stored.parts.keys().copied().collect();
+    for _ in 0..STARTS_MAX {
+        let unpack = |output: &mut dyn Read| {
+            let mut data = Vec::new();
+            for entry in tar::Archive::new(output).entries().context(&action)? {
+                let entry = entry.context(&action)?;
+                let Some(number) = number_of(&entry.path_bytes()).filter(|one| missing.contains(one)) else { continue };
+                data.clear();
+                entry.take(PART_BYTES).read_to_end(&mut data).context(&action)?;
+                check_part(name, stored, number, &data)?;
+                take(stored.range(number).start, &data)?;
+                missing.remove(&number);
+                watchdog::advance(length(&data));
+            }
+            Ok(())
+        };
+        let outcome = restic.run(dump(name), unpack).0;
+        // restic ends without an error if it can't read a folder.
+        let Some(&number) = missing.first() else { return Ok(()) };
+        outcome.or_else(|failure| if is_bad_file(&failure) { Ok(()) } else { Err(failure) })?;
+        let read_part = |output: &mut dyn Read| {
+            let mut data = Vec::new();
+            output.take(PART_BYTES + 1).read_to_end(&mut data).context(&action)?;
+            check_part(name, stored, number, &data)
+        };
+        repair::read_twice(restic, || restic.run(dump(&path_of(name, number)), read_part).0)?;
+    }
+    fail(Cause::Unreadable, format!("could not {action}: the target fails now and then. Check its storage and network"))
 }
 
 pub fn check_part(name: &str, stored: &Stored, number: u64, data: &[u8]) -> Result<()> {
-    if hash(data) == stored.parts[&number].blake3 {
+    let expected = &stored.parts[&number].blake3;
+    if length(data) == stored.part_bytes(number) && (expected.is_empty() || hash(data) == *expected) {
         return Ok(());
     }
     fail(Cause::Damaged, format!("part {number} of {name} in the backup has the wrong content"))

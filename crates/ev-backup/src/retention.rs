@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use ev_backup::order::{Cause, Listed};
+use ev_backup::order::{Failure, Flaw, Listed};
 
-use crate::catalog::{self, tag};
+use crate::backup::Backup;
+use crate::catalog::{self, Catalog};
 use crate::failure::{Context, Result, fail};
-use crate::manifest::{self, Manifest, PART_BYTES, PARTS_PER_FOLDER, hash, length};
+use crate::manifest::{Manifest, PART_BYTES, length, path_of};
 use crate::restic::Restic;
-use crate::{restore, watchdog};
+use crate::{notes, repair, restore, watchdog};
 
 /// One call of restic restores this number of parts into memory.
 const PARTS_AT_ONCE: usize = 32;
@@ -24,44 +25,46 @@ const PROOF_LASTS: Duration = Duration::from_secs(24 * 3600);
 type Place<'a> = (&'a str, u64);
 
 /// Reads as much of the backup `kept` as the deletion of `ids` needs. `has_damage`: the target has known damage.
-pub fn prove(restic: &Restic, listed: &[Listed], kept: &str, ids: &[String], has_damage: bool) -> Result<()> {
-    let Some(vm) = listed.iter().find(|backup| backup.id == kept).map(|backup| &backup.vm) else {
-        return fail(Cause::Damaged, format!("the target has lost backup {kept}"));
-    };
+pub fn prove(restic: &Restic, catalog: &Catalog, kept: &str, ids: &[String], has_damage: bool) -> Result<()> {
+    catalog.find(kept)?;
+    let listed = catalog.backups();
+    let vm = &listed.iter().find(|backup| backup.id == kept).expect("the catalog has found it").vm;
     let others = listed.iter().filter(|backup| backup.vm == *vm && backup.id != kept);
     let (deleted, staying): (Vec<&Listed>, Vec<&Listed>) = others.partition(|backup| ids.contains(&backup.id));
+    let is_last = staying.iter().all(|backup| backup.flaw.is_some());
+    let restorable = deleted.iter().filter(|backup| backup.flaw != Some(Flaw::NoDisks));
+    let deleted: Vec<&str> = restorable.map(|backup| backup.id.as_str()).collect();
     // The pool repeats a deletion that the target refuses, and must not download the same data each time.
-    let note = restic.cache.join(format!("proved-{}", hash(vm.as_bytes())));
-    let deleted_ids: Vec<&str> = deleted.iter().map(|backup| backup.id.as_str()).collect();
-    let claim = format!("{kept} {deleted_ids:?} {} {has_damage}", staying.is_empty());
-    let age = fs::metadata(&note).and_then(|found| found.modified()).ok().and_then(|time| time.elapsed().ok());
-    if age.is_some_and(|age| age < PROOF_LASTS) && fs::read_to_string(&note).is_ok_and(|noted| noted == claim) {
+    let (note, claim) = (format!("proof of {vm}"), format!("{kept} {deleted:?} {is_last} {has_damage}"));
+    let is_recent = notes::age(restic, &note).is_some_and(|age| age < PROOF_LASTS);
+    if is_recent && notes::read(restic, &note).is_some_and(|noted| noted == claim) {
         return Ok(());
     }
     // A backup with a little damage is still better than none, so the only one that stays must be whole.
-    read_enough(restic, kept, &deleted_ids, has_damage || (staying.is_empty() && !deleted.is_empty()))?;
-    // Without the note, the next attempt only reads again.
-    let _ = fs::write(note, claim);
+    read_enough(restic, catalog, kept, &deleted, has_damage || (is_last && !deleted.is_empty()))
+        .or_else(|Failure { cause, text }| fail(cause, format!("backup {}: {text}", catalog::short(kept))))?;
+    notes::write(restic, &note, &claim);
     Ok(())
 }
 
-fn read_enough(restic: &Restic, kept: &str, deleted: &[&str], reads_all: bool) -> Result<()> {
-    let seal = tag(catalog::SEALS, kept);
-    let manifest: Manifest = restic.json(&["dump", "--no-cache", &seal, "latest", manifest::NAME])?;
-    if reads_all {
-        return restore::read_back(restic, kept, &manifest);
+fn read_enough(restic: &Restic, catalog: &Catalog, kept: &str, deleted: &[&str], reads_all: bool) -> Result<()> {
+    let Backup { disks, manifest, is_sealed } = Backup::open(restic, catalog, kept)?;
+    if reads_all || !is_sealed {
+        return restore::read_back(restic, &disks, &manifest);
     }
     let mut places = BTreeSet::new();
     for id in deleted {
-        places.extend(differing(&manifest, Manifest::load(restic, id).ok().as_ref()));
+        let seal = catalog.find(id).ok().and_then(|(_, seal)| seal);
+        places.extend(differing(&manifest, seal.and_then(|seal| Manifest::load(restic, &[&seal.id]).ok()).as_ref()));
     }
     // One stream is quicker than many calls of restic.
     if places.len() * 2 > differing(&manifest, None).len() {
-        return restore::read_back(restic, kept, &manifest);
+        return restore::read_back(restic, &disks, &manifest);
     }
     let places = Vec::from_iter(places);
     watchdog::expect(places.iter().map(|_| PART_BYTES).sum());
-    places.chunks(PARTS_AT_ONCE).try_for_each(|some| read(restic, kept, &manifest, some))
+    let read_some = |some| repair::read_twice(restic, || read(restic, &disks, &manifest, some));
+    places.chunks(PARTS_AT_ONCE).try_for_each(read_some)
 }
 
 /// The parts of `kept` that `other` does not have. An unreadable backup has none.
@@ -75,18 +78,16 @@ fn differing<'a>(kept: &'a Manifest, other: Option<&Manifest>) -> Vec<Place<'a>>
     places
 }
 
-/// restic's cache has no data of files, so these parts come from the target.
+/// restic's cache has no data of files, so these parts come from the target. The check before has read the trees from there.
 fn read(restic: &Restic, id: &str, manifest: &Manifest, places: &[Place<'_>]) -> Result<()> {
-    let path =
-        |(name, number): Place<'_>| format!("{name}/{:06}/{:03}", number / PARTS_PER_FOLDER, number % PARTS_PER_FOLDER);
     let folder = restic.folder("parts")?;
     let mut command = restic.command(&folder, &[], &["restore", "--no-lock", "--quiet", "--target=.", id]);
-    command.args(places.iter().map(|place| format!("--include=/{}", path(*place))));
-    restic.output(command)?;
-    for &(name, number) in places {
-        let data = fs::read(folder.join(path((name, number)))).unwrap_or_default();
-        restore::check_part(name, &manifest.files[name], number, &data)?;
+    command.args(places.iter().map(|(name, number)| format!("--include=/{}", path_of(name, *number))));
+    let check = |&(name, number): &Place<'_>| {
+        let data = fs::read(folder.join(path_of(name, number))).unwrap_or_default();
         watchdog::advance(length(&data));
-    }
-    fs::remove_dir_all(folder).context("empty a folder in memory")
+        restore::check_part(name, &manifest.files[name], number, &data)
+    };
+    let outcome = restic.output(command).and_then(|_| places.iter().try_for_each(check));
+    fs::remove_dir_all(&folder).context("empty a folder in memory").and(outcome)
 }

@@ -1,26 +1,22 @@
 //! Makes a backup: finds the changed parts, lets restic store the view, checks the result, and seals it.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
-use std::hash::{BuildHasher, RandomState};
-use std::io::{Seek, SeekFrom};
-use std::os::unix::fs::FileExt;
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use ev_backup::order::{Answer, Base, Cause, Failure};
-use rustix::fs::{Advice, fadvise};
 use serde::Deserialize;
 
-use crate::catalog::{self, Catalog, tag};
-use crate::failure::{Context, Result, fail};
-use crate::manifest::{self, Manifest, Part, Stored, hash, length};
+use crate::catalog::{self, Catalog, Snapshot, tag};
+use crate::failure::{Context, Result, fail, is_bad_file};
+use crate::locks::{self, Locking};
+use crate::manifest::{self, Manifest};
 use crate::restic::Restic;
-use crate::view::{RESERVED, View, index};
-use crate::{changes, locks, restore, upkeep, watchdog};
-
-/// The parts that stay in memory. restic reads two at a time. A part that was dropped too early is read again.
-const PARTS_HELD: usize = 6;
+use crate::source::Source;
+use crate::view::View;
+use crate::{cache, changes, check, dates, listing, notes, repair, reserve, restore, upkeep, watchdog};
 
 pub struct Request {
     pub vm: String,
@@ -41,195 +37,202 @@ pub struct Summary {
     snapshot_id: String,
     total_bytes_processed: u64,
     data_added: u64,
+    /// restic warns, for example, if somebody has removed its lock.
+    #[serde(skip)]
+    has_warned: bool,
 }
 
-/// Reads the parts, and enters their hashes into the manifest.
-pub struct Source {
-    files: BTreeMap<String, File>,
-    manifest: Manifest,
-    /// The part that was used last comes last.
-    held: VecDeque<(String, u64, Vec<u8>)>,
-    read_bytes: u64,
-    failure: Option<Failure>,
+struct Job<'a> {
+    restic: &'a Restic,
+    request: &'a Request,
+    /// From before the backup.
+    catalog: Catalog,
+    /// The options that the snapshot with the disks shares with its seal.
+    labels: Vec<String>,
+    /// The target has not returned the data of an attempt.
+    has_met_damage: bool,
 }
 
 pub fn run(restic: &Restic, request: &Request, base: Option<&Base>) -> Result<Answer> {
-    match attempt(restic, request, base) {
-        // restic sends no data that its index lists. Only a check takes damaged data out of the index.
-        Err(Failure { cause: Cause::Damaged, text }) if request.has_damage && !Catalog::read(restic)?.has_damage() => {
-            eprintln!("checking the target, because the new backup needs damaged data: {text}");
-            // It fails because of the damage. The next attempt shows whether it has helped.
-            let _ = upkeep::verify(restic, 100);
-            attempt(restic, request, None)
-        }
-        outcome => outcome,
-    }
-}
-
-fn attempt(restic: &Restic, request: &Request, base: Option<&Base>) -> Result<Answer> {
-    if let Some(base) = base {
-        let incremental = Manifest::load(restic, &base.id).and_then(|old| {
-            let mut source = Source::open(request, old.stamp.wrapping_add(1))?;
-            source.inherit(base, old)?;
-            store(restic, request, source, &format!("--parent={}", base.id))
-        });
-        match incremental {
-            Err(Failure { cause: Cause::Damaged | Cause::Other, text }) => {
-                eprintln!("reading everything, because a backup of only the changes has failed: {text}");
-            }
-            outcome => return outcome,
-        }
-    }
-    store(restic, request, Source::open(request, 1)?, "--force")
-}
-
-fn store(restic: &Restic, request: &Request, source: Source, parent: &str) -> Result<Answer> {
-    watchdog::expect(source.unread_bytes());
-    let shared = Arc::new(Mutex::new(source));
-    let view = View::new(&Source::lock(&shared).manifest, shared.clone());
-    let (folder, mut config) = (restic.folder("disks")?, fuser::Config::default());
-    config.mount_options.push(fuser::MountOption::RO);
-    let session = fuser::Session::new(view, &folder, &config).and_then(fuser::Session::spawn);
-    let session = session.context("show the disks to restic, which needs /dev/fuse (`modprobe fuse`)")?;
-    let outcome = back_up(restic, &folder, &[parent, "--ignore-inode", &tag(catalog::DISKS, &request.vm)]);
-    drop(session);
-    let mut source = Source::lock(&shared);
-    let disks = source.failure.take().map_or(outcome, Err)?;
-    if source.unread_bytes() > 0 || disks.total_bytes_processed != View::bytes(&source.manifest) {
-        return fail(Cause::Other, "restic has left out parts of the disks, so the backup is not valid");
-    }
-    let catalog = Catalog::read(restic)?;
-    let found: Vec<_> = catalog.tagged(catalog::DISKS).filter(|id| id.starts_with(&disks.snapshot_id)).collect();
-    let [id] = found[..] else {
-        return fail(Cause::Damaged, "the target does not list the backup that it has received");
+    let catalog = listing::read(restic)?;
+    let labels = labels(request, catalog.next_number(&request.vm))?;
+    let mut job = Job { restic, request, catalog, labels, has_met_damage: false };
+    reserve::make(restic);
+    let base = base.and_then(|base| Some((base, job.find_base(base)?)));
+    let had_base = base.is_some();
+    let outcome = match base {
+        Some((base, (parent, old))) => job.store_changes(base, &parent, old),
+        None => job.store_all(),
     };
-    if catalog.has_damage() {
-        restore::read_back(restic, id, &source.manifest).or_else(|Failure { cause, text }| {
-            fail(cause, format!("the target has damage that could not be repaired. Use a new target: {text}"))
-        })?;
-    } else if request.has_damage {
-        restore::read_back(restic, id, &source.manifest)?;
-    }
-    let number = catalog.next_number(&request.vm);
-    let sent_bytes = disks.data_added + seal(restic, request, (id, number), &source.manifest)?.data_added;
-    let can_be_base = source.manifest.files.iter().any(|(name, stored)| {
-        stored.parts.keys().any(|number| changes::shares_blocks(&source.files[name], stored.range(*number)))
-    });
-    Ok(Answer::Stored { id: id.to_owned(), read_bytes: source.read_bytes, sent_bytes, can_be_base })
+    outcome.or_else(|failure| {
+        let outcome = job.try_again(failure, had_base);
+        if outcome.as_ref().err().is_none_or(|failure| failure.cause == Cause::Other || is_bad_file(failure)) {
+            drop_failed_attempts(restic);
+        }
+        outcome.map_err(repair::with_advice)
+    })
 }
 
-fn seal(restic: &Restic, request: &Request, (id, number): (&str, u64), manifest: &Manifest) -> Result<Summary> {
-    let folder = restic.folder("seal")?;
-    let json = serde_json::to_vec(manifest).context("encode the manifest")?;
-    fs::write(folder.join(manifest::NAME), json).context("write the manifest")?;
-    let (vm, time) = (tag("vm", &request.vm), tag("unix-ms", &request.unix_ms.to_string()));
-    let (number, summary) = (tag("number", &number.to_string()), tag("summary", &request.summary));
-    let pool = tag("pool", request.pool.as_deref().unwrap_or_default());
-    back_up(restic, &folder, &["--force", &tag(catalog::SEALS, id), &vm, &number, &time, &summary, &pool])
+/// `restic forget --keep-…` decides for each host name and path by the times. So it keeps or removes both snapshots together.
+fn labels(request: &Request, number: u64) -> Result<Vec<String>> {
+    let mut labels = vec![
+        format!("--host={}", catalog::escape(&request.vm)),
+        format!("--time={}", dates::for_restic(request.unix_ms)?),
+        tag("vm", &request.vm),
+        tag("number", &number.to_string()),
+        tag("unix-ms", &request.unix_ms.to_string()),
+        tag("summary", &request.summary),
+    ];
+    labels.extend(request.pool.iter().map(|pool| tag("pool", pool)));
+    Ok(labels)
+}
+
+/// Their snapshots would look like backups that have lost their seal. If they stay, the pool deletes them later.
+fn drop_failed_attempts(restic: &Restic) {
+    let outcome = listing::read(restic).and_then(|catalog| match catalog.unsealed_of(&locks::RUN) {
+        snapshots if snapshots.is_empty() => Ok(()),
+        snapshots => locks::change(restic, Locking::AloneIfFree, &[&["forget"], &snapshots[..]].concat()),
+    });
+    if let Err(failure) = outcome {
+        eprintln!("could not remove the snapshot of a failed attempt: {}", failure.text);
+    }
+}
+
+impl Job<'_> {
+    /// This host notes the manifest of each VM's last backup, which saves the next backup one call of restic.
+    fn base_note(&self) -> String {
+        format!("base of {}", self.request.vm)
+    }
+
+    /// The snapshot with the base's disks, and its manifest.
+    fn find_base(&self, base: &Base) -> Option<(String, Manifest)> {
+        let (disks, seal) = self.catalog.find(&base.id).ok()?;
+        let noted = notes::read(self.restic, &self.base_note());
+        let noted = noted.and_then(|note| serde_json::from_str::<Manifest>(note.strip_prefix(&base.id)?).ok());
+        let noted = noted.filter(|manifest| manifest.version == manifest::VERSION);
+        Some((disks.id.clone(), noted.or_else(|| Manifest::load(self.restic, &[&seal?.id]).ok())?))
+    }
+
+    fn store_changes(&mut self, base: &Base, parent: &str, old: Manifest) -> Result<Answer> {
+        let mut source = Source::open(self.request, old.stamp.wrapping_add(1))?;
+        source.inherit(base, old)?;
+        self.store(source, &format!("--parent={parent}"))
+    }
+
+    fn store_all(&mut self) -> Result<Answer> {
+        self.store(Source::open(self.request, 1)?, "--force")
+    }
+
+    fn try_again(&mut self, mut failure: Failure, had_base: bool) -> Result<Answer> {
+        if !self.has_met_damage && (is_bad_file(&failure) || (had_base && failure.cause == Cause::Other)) {
+            eprintln!("reading everything, because the first attempt has failed: {}", failure.text);
+            if is_bad_file(&failure) {
+                repair::prepare_second_reading(self.restic, &failure);
+            }
+            failure = match self.store_all() {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            };
+        }
+        if !is_bad_file(&failure) {
+            return Err(failure);
+        }
+        if !self.catalog.has_damage() {
+            // restic sends no data that its index lists. Only a check takes damaged data out of the index.
+            eprintln!("checking the target, because the new backup needs damaged data: {}", failure.text);
+            // It fails because of the damage. The next attempt shows whether it has helped.
+            let _ = upkeep::verify(self.restic, 100);
+            self.catalog = listing::read(self.restic)?;
+        }
+        // The damaged data may only be that of the base.
+        self.has_met_damage = true;
+        self.store_all().or_else(|Failure { cause, text }| match cause {
+            Cause::Damaged if self.catalog.has_damage() => {
+                fail(cause, format!("the target has damage that could not be repaired. Use a new target: {text}"))
+            }
+            _ => fail(cause, text),
+        })
+    }
+
+    fn back_up(&self, folder: &Path, options: &[String]) -> Result<Summary> {
+        let options: Vec<&str> = options.iter().chain(&self.labels).map(String::as_str).collect();
+        back_up(self.restic, folder, &options)
+    }
+
+    fn store(&mut self, source: Source, parent: &str) -> Result<Answer> {
+        watchdog::expect(source.unread_bytes());
+        let mut options = vec![parent.to_owned(), "--ignore-inode".to_owned()];
+        options.extend([tag(catalog::DISKS, &self.request.vm), tag(catalog::RUN, &locks::RUN)]);
+        for (name, stored) in &source.manifest.files {
+            options.push(tag(&format!("{}{name}", catalog::SIZE), &stored.bytes.to_string()));
+        }
+        let shared = Arc::new(Mutex::new(source));
+        let view = View::new(&Source::lock(&shared).manifest, shared.clone());
+        let (folder, mut config) = (self.restic.folder("disks")?, fuser::Config::default());
+        config.mount_options.push(fuser::MountOption::RO);
+        let session = fuser::Session::new(view, &folder, &config).and_then(fuser::Session::spawn);
+        let session = session.context("show the disks to restic, which needs /dev/fuse (`modprobe fuse`)")?;
+        let outcome = self.back_up(&folder, &options);
+        drop(session);
+        let mut source = Source::lock(&shared);
+        let disks = source.failure.take().map_or(outcome, Err)?;
+        if source.unread_bytes() > 0 || disks.total_bytes_processed != View::bytes(&source.manifest) {
+            return fail(Cause::Other, "restic has left out parts of the disks, so the backup is not valid");
+        }
+        let id = self.whole_id(&disks.snapshot_id)?;
+        if !self.is_surely_there(&id, &disks)? {
+            restore::read_back(self.restic, &id, &source.manifest).inspect_err(|_| self.has_met_damage = true)?;
+        }
+        let can_be_base = source.manifest.files.iter().any(|(name, stored)| {
+            stored.parts.keys().any(|number| changes::shares_blocks(&source.files[name], stored.range(*number)))
+        });
+        let json = serde_json::to_string(&source.manifest).context("encode the manifest")?;
+        let sent_bytes = disks.data_added + self.seal(&id, &json)?.data_added;
+        if can_be_base {
+            notes::write(self.restic, &self.base_note(), &format!("{id}{json}"));
+        }
+        Ok(Answer::Stored { id, read_bytes: source.read_bytes, sent_bytes, can_be_base })
+    }
+
+    fn whole_id(&self, start: &str) -> Result<String> {
+        let cached = cache::snapshots(&self.restic.cache);
+        if let [id] = &cached.iter().filter(|id| id.starts_with(start)).collect::<Vec<_>>()[..] {
+            return Ok((*id).clone());
+        }
+        match self.restic.json::<Option<Vec<Snapshot>>>(&["snapshots", "--json", start])?.and_then(|mut all| all.pop())
+        {
+            Some(snapshot) => Ok(snapshot.id),
+            None => fail(Cause::Other, "the target does not list the backup that it has received"),
+        }
+    }
+
+    /// Whether the packs of the new snapshot are proven to exist, and no damage is known. Otherwise the data must be read back.
+    ///
+    /// restic has just put all data into its index, or found it there. Only a deletion beside the backup can take it out again,
+    /// and that needs the backup's lock to be removed. restic notices a removed lock, except on S3.
+    fn is_surely_there(&self, id: &str, disks: &Summary) -> Result<bool> {
+        if self.request.has_damage || self.catalog.has_damage() || self.has_met_damage {
+            return Ok(false);
+        }
+        let had_lock = !disks.has_warned && !self.restic.target.location.starts_with("s3:");
+        Ok((had_lock || check::is_indexed(self.restic, id)?) && check::has_all_packs(self.restic)?)
+    }
+
+    fn seal(&self, id: &str, manifest: &str) -> Result<Summary> {
+        let folder = self.restic.folder("seal")?;
+        fs::write(folder.join(manifest::NAME), manifest).context("write the manifest")?;
+        self.back_up(&folder, &["--force".to_owned(), tag(catalog::SEALS, id)])
+    }
 }
 
 /// Stores the content of a folder as a snapshot.
 pub fn back_up(restic: &Restic, folder: &Path, options: &[&str]) -> Result<Summary> {
-    let text = locks::run(restic, folder, &[&["backup", "--json", "--quiet", "."], options].concat())?;
-    let summary = text.lines().rev().find_map(|line| serde_json::from_str(line).ok());
-    summary.ok_or("it has no summary").context("understand the answer of `restic backup`")
-}
-
-impl Source {
-    pub fn lock(shared: &Mutex<Self>) -> MutexGuard<'_, Self> {
-        shared.lock().expect("the view does not panic")
-    }
-
-    /// All parts count as changed at first.
-    fn open(request: &Request, stamp: u32) -> Result<Self> {
-        let (mut files, mut stored) = (BTreeMap::new(), BTreeMap::new());
-        for (name, path) in &request.files {
-            if name.trim_matches('.').is_empty() || catalog::escape(name) != *name || RESERVED.contains(&name.as_str())
-            {
-                return fail(Cause::Other, format!("a file in a backup can't have the name {name:?}"));
-            }
-            let action = format!("read {}", path.display());
-            let mut file = File::open(path).context(&action)?;
-            // Reading ahead would read unchanged parts.
-            let _ = fadvise(&file, 0, None, Advice::Random);
-            let bytes = file.seek(SeekFrom::End(0)).context(&action)?;
-            if let Some(expected) = request.sizes.get(name).filter(|expected| **expected != bytes) {
-                let text = format!("{name} has {bytes} bytes on this host, but the VM's settings say {expected}");
-                return fail(Cause::Other, format!("{text}. If the disk is growing, repeat the backup afterwards"));
-            }
-            let part = Part { stamp, blake3: if bytes == 0 { hash(&[]) } else { String::new() } };
-            let numbers = changes::parts_with_data(&file, bytes).context(&action)?;
-            let parts = numbers.into_iter().map(|number| (number, part.clone())).collect();
-            stored.insert(name.clone(), Stored { bytes, parts });
-            files.insert(name.clone(), file);
-        }
-        let description = request.description.clone();
-        let manifest = Manifest { version: manifest::VERSION, stamp, description, files: stored };
-        Ok(Self { files, manifest, held: VecDeque::new(), read_bytes: 0, failure: None })
-    }
-
-    /// Gives the unchanged parts their old stamps and hashes, and checks a sample of them.
-    fn inherit(&mut self, base: &Base, old: Manifest) -> Result<()> {
-        let mut unchanged = Vec::new();
-        for (name, old) in &old.files {
-            let old_file = base.files.get(name).and_then(|path| File::open(path).ok());
-            let Some((old_file, new)) = old_file.zip(self.manifest.files.get_mut(name)) else { continue };
-            for (&number, part) in &old.parts {
-                let range = new.range(number);
-                let is_comparable = new.parts.contains_key(&number) && range == old.range(number);
-                if is_comparable && changes::is_same(&old_file, &self.files[name], &range) {
-                    new.parts.insert(number, part.clone());
-                    unchanged.push((name, number));
-                }
-                watchdog::beat();
-            }
-        }
-        // One in a hundred, but the sample adds at most a tenth to the reading.
-        let count = (unchanged.len() / 100).min(index(self.unread_bytes() / manifest::PART_BYTES) / 10).max(1);
-        let random = RandomState::new();
-        unchanged.sort_by_cached_key(|part| random.hash_one(part));
-        unchanged.truncate(count);
-        watchdog::expect(unchanged.iter().map(|(name, number)| old.files[*name].part_bytes(*number)).sum());
-        unchanged.into_iter().try_for_each(|(name, number)| self.read(name, number).map(drop))
-    }
-
-    fn unread_bytes(&self) -> u64 {
-        let of_file = |stored: &Stored| -> u64 {
-            let unread = stored.parts.iter().filter(|(_, part)| part.blake3.is_empty());
-            unread.map(|(number, _)| stored.part_bytes(*number)).sum()
-        };
-        self.manifest.files.values().map(of_file).sum()
-    }
-
-    fn read(&mut self, name: &str, number: u64) -> Result<Vec<u8>> {
-        let stored = self.manifest.files.get_mut(name).expect("the manifest has each file");
-        let (file, start) = (&self.files[name], stored.range(number).start);
-        let mut data = vec![0; index(stored.part_bytes(number))];
-        file.read_exact_at(&mut data, start).context(format!("read {name} at byte {start} on this host"))?;
-        let _ = fadvise(file, start, length(&data).try_into().ok(), Advice::DontNeed);
-        self.read_bytes += length(&data);
-        watchdog::advance(length(&data));
-        let (part, found) = (stored.parts.get_mut(&number).expect("the manifest has each part"), hash(&data));
-        if !part.blake3.is_empty() && part.blake3 != found {
-            return fail(Cause::Other, format!("{name} has changed unexpectedly after byte {start} on this host"));
-        }
-        part.blake3 = found;
-        Ok(data)
-    }
-
-    /// The data of a part. After a failure, restic is interrupted.
-    pub fn serve(&mut self, name: &str, number: u64) -> Option<&[u8]> {
-        let place = self.held.iter().position(|held| held.0 == name && held.1 == number);
-        let held = place.and_then(|place| self.held.remove(place));
-        match held.map_or_else(|| self.read(name, number), |(.., data)| Ok(data)) {
-            Ok(data) => self.held.push_back((name.to_owned(), number, data)),
-            Err(failure) => {
-                self.failure.get_or_insert(failure);
-                watchdog::interrupt_child();
-                return None;
-            }
-        }
-        self.held.drain(..self.held.len().saturating_sub(PARTS_HELD));
-        self.held.back().map(|(.., data)| data.as_slice())
-    }
+    locks::run(restic, Locking::Shared, || {
+        let mut command = restic.command(folder, &[], &[&["backup", "--json", "--quiet", "."], options].concat());
+        command.env("TZ", "UTC");
+        let (text, messages) = restic.run(command, |output| io::read_to_string(output).context("read restic's answer"));
+        let summary = text?.lines().rev().find_map(|line| serde_json::from_str(line).ok());
+        let summary = summary.ok_or("it has no summary").context("understand the answer of `restic backup`")?;
+        Ok(Summary { has_warned: !messages.trim().is_empty(), ..summary })
+    })
 }

@@ -1,153 +1,154 @@
 //! Deletes backups, checks the repository, and keeps new backups from building on damaged data.
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 use ev_backup::order::{Cause, Failure};
 
 use crate::catalog::{self, Catalog, tag};
-use crate::failure::{Context, Result, fail};
+use crate::check::{self, Report};
+use crate::failure::{Context, Result, fail, is_bad_file};
+use crate::locks::{self, Locking};
 use crate::restic::Restic;
-use crate::{locks, retention, store, watchdog};
+use crate::{cache, listing, repair, reserve, retention, store};
 
-/// Disks that have had no seal for this time will never get one, and are deleted.
-const ABANDONED_S: i64 = 12 * 3600;
+/// Some bad files end a check early, and the check starts again after their repair. The next check continues after this number.
+const REPAIRS_MAX: usize = 8;
+/// The bad snapshot files that a message names.
+const NAMED_MAX: usize = 3;
+/// A rule by age takes both snapshots of a backup. Rules that count snapshots also count interrupted backups.
+const APPEND_ONLY: &str = "the target refuses to delete backups. If it is append-only, delete old backups on its server, \
+                           for example with `restic forget --keep-within 30d --prune`";
 
 fn change(restic: &Restic, arguments: &[&str]) -> Result<()> {
-    locks::run(restic, &restic.cache, arguments).map(drop)
-}
-
-fn is_damaged<T>(outcome: &Result<T>) -> bool {
-    matches!(outcome, Err(Failure { cause: Cause::Damaged, .. }))
+    locks::change(restic, Locking::AloneIfFree, arguments)
 }
 
 pub fn forget(restic: &Restic, ids: &[String], kept: &[String]) -> Result<()> {
     if let Some(id) = ids.iter().find(|id| kept.contains(id)) {
         return fail(Cause::Other, format!("cannot both keep and delete backup {id}"));
     }
-    let catalog = Catalog::read(restic)?;
-    require_whole(restic, &catalog, ids, kept)
+    let catalog = require_whole(restic, ids, kept)
         .or_else(|Failure { cause, text }| fail(cause, format!("no backup was deleted: {text}")))?;
-    let ids = [ids, &locks::seen_for(restic, "abandoned.json", &catalog.abandoned(), ABANDONED_S)?].concat();
-    let snapshots = catalog.snapshots_of(&ids);
-    if !snapshots.is_empty() {
-        let hint = "could not delete backups. If the target is append-only, delete them on its server";
-        change(restic, &[&["forget"], &snapshots[..]].concat()).or_else(|failure| match failure.cause {
-            Cause::Other => fail(Cause::Other, format!("{hint}: {}", failure.text)),
-            _ => Err(failure),
-        })?;
-        // Some releases of restic only warn if the target refuses.
-        if !Catalog::read(restic)?.snapshots_of(&ids).is_empty() {
-            return fail(Cause::Other, hint);
-        }
+    let snapshots = catalog.snapshots_of(ids);
+    let forget = || if snapshots.is_empty() { Ok(()) } else { change(restic, &[&["forget"], &snapshots[..]].concat()) };
+    let forgotten = match forget() {
+        Err(Failure { cause: Cause::Full, .. }) => with_reserve(restic, forget),
+        outcome => outcome,
+    };
+    forgotten.or_else(|Failure { cause, text }| {
+        fail(cause, if cause == Cause::Denied { format!("{APPEND_ONLY}: {text}") } else { text })
+    })?;
+    // Some releases of restic only warn if the target refuses.
+    if !snapshots.is_empty() && !listing::read(restic)?.snapshots_of(ids).is_empty() {
+        return fail(Cause::Denied, APPEND_ONLY);
     }
     let pruned = match change(restic, &["prune", "--quiet"]) {
-        Err(Failure { cause: Cause::Full, .. }) => change(restic, &["prune", "--quiet", "--max-repack-size=0"]),
+        Err(Failure { cause: Cause::Full | Cause::HostFull, .. }) => with_reserve(restic, || Ok(())),
         outcome => outcome,
     };
     // The backups are gone, and the caller must know that. The next deletion frees their room.
     if let Err(failure) = pruned {
         eprintln!("could not free the room of deleted backups yet: {}", failure.text);
+        if is_bad_file(&failure) {
+            cache::drop_index_and_trees(restic);
+        }
     }
     Ok(())
 }
 
-fn require_whole(restic: &Restic, catalog: &Catalog, ids: &[String], kept: &[String]) -> Result<()> {
-    let outcome = check(restic, 0).0;
-    let has_damage = is_damaged(&outcome) || catalog.has_damage();
-    if !has_damage {
-        outcome?;
+/// Gives up the reserve for `delete`, and for removing the packs that are wholly unused. Repacking would need more room.
+fn with_reserve(restic: &Restic, delete: impl Fn() -> Result<()>) -> Result<()> {
+    reserve::give_up(restic);
+    let outcome = delete();
+    if outcome.is_ok()
+        && let Err(failure) = change(restic, &["prune", "--quiet", "--max-repack-size=0"])
+    {
+        eprintln!("could not free room in the full target: {}", failure.text);
     }
-    // The damage may be only in other backups, and it must be possible to delete those.
-    let listed = catalog.backups();
-    kept.iter().try_for_each(|id| retention::prove(restic, &listed, id, ids, has_damage))
-}
-
-/// Takes no lock, so that backups continue. Also returns the packs whose content is not the one that their name is the hash of.
-fn check(restic: &Restic, percent: u8) -> (Result<()>, BTreeSet<String>) {
-    if let Some(_alone) = locks::exclude(restic) {
-        // A killed check leaves its cache behind.
-        for entry in fs::read_dir(&restic.cache).into_iter().flatten().flatten() {
-            if entry.file_name().to_string_lossy().starts_with("restic-check-cache-") {
-                let _ = fs::remove_dir_all(entry.path());
-            }
-        }
-    }
-    let _shared = locks::share(restic);
-    let share = format!("--read-data-subset={}%", percent.min(100));
-    let mut command = restic.command(&restic.cache, &[], &["check", "--no-lock", "--quiet"]);
-    command.args((percent > 0).then_some(share));
-    let (outcome, messages) = restic.run(command, |_| Ok(()));
-    (outcome, messages.lines().filter_map(changed_pack).collect())
-}
-
-/// restic 0.14 prints only the first digits of some names.
-fn changed_pack(line: &str) -> Option<String> {
-    let with_errors = line.strip_prefix("pack ").filter(|rest| rest.contains(" contains "));
-    let rest = with_errors.or(line.strip_prefix("Pack ID does not match, want "))?;
-    Some(rest.chars().take_while(char::is_ascii_hexdigit).collect()).filter(|id: &String| id.len() >= 8)
-}
-
-pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
-    let (mut outcome, changed) = check(restic, percent);
-    if is_damaged(&outcome) && changed.is_empty() {
-        // A deletion by another program looks like a loss, unless the repository is locked.
-        outcome = match change(restic, &["check", "--quiet"]) {
-            Ok(()) => check(restic, percent).0,
-            Err(busy) if busy.cause == Cause::Busy => Err(busy),
-            Err(_) => outcome,
-        };
-    }
-    if is_damaged(&outcome) {
-        // A sample finds only some of the changed packs, and a faulty link can spoil one reading of a good pack.
-        let all = if changed.is_empty() || percent >= 100 { changed } else { check(restic, 100).1 };
-        let sure = if all.is_empty() { all } else { &all & &check(restic, 100).1 };
-        // A locked target can still be repaired later.
-        let note =
-            |failure: Failure| if failure.cause == Cause::Busy { Err(failure) } else { note_damage(restic, &failure) };
-        if let Err(failure) = repair(restic, &sure).or_else(note) {
-            eprintln!("could neither repair the damage nor note it in the target: {}", failure.text);
-        }
-    } else if outcome.is_ok() && percent >= 100 {
-        for note in Catalog::read(restic)?.tagged(catalog::DAMAGE) {
-            // A note that stays only costs time.
-            let _ = change(restic, &["forget", note]);
-        }
-    }
+    reserve::make(restic);
     outcome
 }
 
-/// Takes lost and changed data out of restic's index. The next backup then reads and sends that data again.
-fn repair(restic: &Restic, changed: &BTreeSet<String>) -> Result<()> {
-    if !changed.is_empty() {
-        let all = restic.text(&["list", "packs", "--no-lock"])?;
-        let is_changed = |pack: &&str| catalog::is_id(pack) && changed.iter().any(|id| pack.starts_with(id));
-        let packs: Vec<_> = all.lines().filter(is_changed).collect();
-        match change(restic, &[&["repair", "packs"], &packs[..]].concat()) {
-            Err(failure) if failure.text.contains("unknown command") && restic.target.location.starts_with('/') => {
-                packs.iter().try_for_each(|pack| set_aside(restic, pack))?;
-            }
-            outcome => outcome?,
-        }
+fn require_whole(restic: &Restic, ids: &[String], kept: &[String]) -> Result<Catalog> {
+    if kept.is_empty() {
+        return listing::read(restic);
     }
-    change(restic, &["rebuild-index"])
+    let report = check::structure(restic)?;
+    // After a failed check, the cache can have files that the target has lost.
+    let catalog = if report.is_some() { listing::survey(restic, true) } else { listing::read(restic) }?;
+    let is_harmless = |report: &Report| report.is_complete && report.is_only_about_snapshots();
+    let has_damage = catalog.has_damage() || report.is_some_and(|report| !is_harmless(&report));
+    // The damage may be only in other backups, and it must be possible to delete those.
+    kept.iter().try_for_each(|id| retention::prove(restic, &catalog, id, ids, has_damage))?;
+    Ok(catalog)
 }
 
-/// restic 0.14 can't save the good data of a pack. So the pack stays in the target, where a person can put it back.
-fn set_aside(restic: &Restic, pack: &str) -> Result<()> {
-    let folder = Path::new(&restic.target.location);
-    let mut rename = watchdog::command("mv");
-    rename.arg(folder.join("data").join(&pack[..2]).join(pack)).arg(folder.join(format!("damaged-{pack}")));
-    restic.output(rename).map(drop)
+/// Fails with the first damage that it has found, also if it has repaired it.
+pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
+    let Some(first) = check::confirmed(restic, percent)? else {
+        if percent >= 100 {
+            for note in listing::read(restic)?.damage_notes {
+                // A note that stays only costs time.
+                let _ = change(restic, &["forget", &note]);
+            }
+        }
+        return Ok(());
+    };
+    let (mut verdict, mut report, mut bad_snapshots) = (first.failure.clone(), first, Vec::new());
+    for _ in 0..REPAIRS_MAX {
+        if report.has_bad_snapshots {
+            bad_snapshots.extend(repair::snapshots(restic)?);
+        }
+        let is_stuck =
+            if report.is_only_about_snapshots() { restic.local_folder().is_none() } else { !mend(restic, &report) };
+        if is_stuck || report.is_complete {
+            break;
+        }
+        // The pool must hear of the damage, even if the rest of the check fails.
+        let Ok(Some(next)) = check::confirmed(restic, percent) else { break };
+        report = next;
+    }
+    // Backups that use a file which is put aside are damaged, whatever was wrong with the file.
+    if restic.local_folder().is_some() {
+        verdict.cause = Cause::Damaged;
+    } else if report.is_only_about_snapshots() {
+        verdict.cause = Cause::Unreadable;
+    }
+    verdict.text = format!("{}{}", about_snapshots(restic, bad_snapshots), repair::with_advice(verdict.clone()).text);
+    Err(verdict)
+}
+
+fn about_snapshots(restic: &Restic, mut bad: Vec<String>) -> String {
+    bad.sort();
+    bad.dedup();
+    let (count, names) = (bad.len(), bad[..bad.len().min(NAMED_MAX)].join(", "));
+    let result = match restic.local_folder() {
+        _ if bad.is_empty() => return String::new(),
+        Some(_) => "The check has renamed them to damaged-snapshot-NAME",
+        None => "Move them out of that folder on the target's server. Until then, deletions free no room",
+    };
+    format!("the target's folder `snapshots` had {count} bad files ({names}). {result}: ")
+}
+
+/// Returns whether the repair has worked.
+fn mend(restic: &Restic, report: &Report) -> bool {
+    let Err(why) = repair::data(restic, report) else { return true };
+    eprintln!("could not repair the damage in the target: {}", why.text);
+    // A locked target can still be repaired later.
+    if why.cause != Cause::Busy
+        && let Err(failure) = note_damage(restic, &why)
+    {
+        eprintln!("could not note the damage in the target: {}", failure.text);
+    }
+    false
 }
 
 /// Makes all hosts read their new backups back.
 fn note_damage(restic: &Restic, why: &Failure) -> Result<()> {
-    if Catalog::read(restic)?.has_damage() {
+    if listing::read(restic)?.has_damage() {
         return Ok(());
     }
     let folder = restic.folder("damage")?;
     fs::write(folder.join("why.txt"), &why.text).context("write a note")?;
-    store::back_up(restic, &folder, &["--force", &tag(catalog::DAMAGE, "unrepaired")]).map(drop)
+    store::back_up(restic, &folder, &["--force", "--host=evenkeel", &tag(catalog::DAMAGE, "unrepaired")]).map(drop)
 }

@@ -11,7 +11,7 @@ use fuser::{
 };
 
 use crate::manifest::{Manifest, PART_BYTES, PARTS_PER_FOLDER, Stored, length};
-use crate::store::Source;
+use crate::source::Source;
 use crate::watchdog;
 
 /// The names in a backup that are not those of its files.

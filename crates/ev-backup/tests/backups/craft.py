@@ -1,7 +1,7 @@
 """Writes files of a restic repository directly, where restic itself would take too long.
 
-craft.py FOLDER repository KEY    makes an empty repository whose key file costs no time to open
-craft.py FOLDER snapshots|index   stores each line of standard input as a file of that repository
+craft.py FOLDER repository KEY          makes an empty repository whose key file costs no time to open
+craft.py FOLDER snapshots|index|locks   stores each line of standard input as a file of that repository
 
 restic's `doc/design.rst` describes the format. The master key and the nonce are fixed, so the files are not secret.
 """

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ev_backup::order::{Cause, Work};
+use ev_backup::order::{Answer, Cause, Step, Work};
 
 use crate::place::{MIB, path, shell, wait_until, with_place};
 
@@ -116,16 +116,17 @@ fn the_backup_after_a_failed_restore_is_whole_without_a_check_by_hand() {
         place.has_damage = true;
         // The backup of another host holds a lock when the repair begins.
         let other = start_on_other_host();
-        let has_begun = || !shell("find repository -name 'damaged-*'").is_empty();
-        std::thread::scope(|scope| {
-            let stored = scope.spawn(|| place.store());
-            wait_until(|| has_begun() || stored.is_finished());
-            std::thread::sleep(ev_pace::deadline(Duration::from_secs(3)));
-            shell(&format!("kill -KILL {other}; rm -f $(ls -tr repository/locks/* | head -1)"));
-            stored.join().unwrap().unwrap();
+        let mut holder = Some(other);
+        let stored = place.start(place.next_backup()).follow(|_, step| {
+            if let Some(other) = holder.take_if(|_| matches!(step, Step::Locked { .. })) {
+                shell(&format!("kill -KILL {other}; rm repository/locks/*"));
+            }
         });
+        let (Ok(Answer::Stored { id, .. }), None) = (stored, holder) else { panic!() };
+        place.ids.push(id);
         place.restore(1).unwrap();
-        assert_eq!(place.list().len(), 2);
+        assert_eq!(place.flaws(), [None, None], "the first attempt has left its snapshot");
+        assert_eq!(shell("find cache -name 'pack-*'"), "", "the repair has left its copy of the pack");
     });
 }
 
@@ -187,6 +188,6 @@ fn holes_cost_nothing_and_a_wrong_or_lost_base_only_costs_reading() {
         assert_eq!(place.store().unwrap(), 16);
         place.restore(3).unwrap();
         let mib = |name| shell(&format!("du -sm {name} | cut -f1")).parse::<u32>().unwrap();
-        assert!(mib("restored") <= 13 && mib("repository") <= 26);
+        assert!(mib("restored") <= 13 && mib("repository/data") <= 26);
     });
 }

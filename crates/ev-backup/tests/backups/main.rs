@@ -1,7 +1,14 @@
-//! Runs the program with the real restic. The tests need root. Those of the modules run only with `cargo xtask test --all`.
+//! Runs the program with the real restic. The tests need root. The slow ones run only with `cargo xtask test --all`.
 
+mod bad_files;
+mod distance;
+mod each_file;
 mod faults;
+mod keys;
+mod locks;
 mod place;
+mod plain_restic;
+mod room;
 mod tools;
 
 use std::fs;

@@ -8,15 +8,17 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use ev_backup::order::{Answer, Base, Failure, Order, Said, Target, Work};
+use ev_backup::order::{Answer, Base, Failure, Flaw, Order, Said, Step, Survey, Target, Work};
 
 pub const MIB: u64 = 1 << 20;
 pub const SUMMARY: &str = "{\"name\": \"Büro, 100 %\"}\n";
-const KEY: &str = "a key with spaces";
+pub const KEY: &str = "a key with spaces";
 
 /// The test's current folder, which is on XFS.
+#[derive(Clone)]
 pub struct Place {
     pub target: Target,
+    pub cache: PathBuf,
     pub stall_s: u64,
     /// What the pool knows of the target.
     pub has_damage: bool,
@@ -32,7 +34,10 @@ pub fn with_place(test: impl FnOnce(Place)) {
     if !ev_testkit::is_second_run() {
         let script = "truncate -s 4G image; mkfs.xfs -q -m reflink=1 image; mkdir 'x fs'; mount -o loop image 'x fs'; \
                       cd 'x fs'; unshare --net \"$@\"";
-        let newer = format!("mount --bind '{}' \"$(command -v restic)\"", newer_restic().display());
+        let newer = format!(
+            "mount --bind '{}' \"$(command -v restic)\"",
+            unpacked("restic-of-debian-13/usr/bin/restic").display()
+        );
         let all = [("12", "true"), ("13", newer.as_str())];
         let chosen = std::env::var("EVENKEEL_RESTIC").ok();
         let chosen = chosen.map(|debian| all.into_iter().find(|one| one.0 == debian).expect("it is 12 or 13"));
@@ -48,13 +53,14 @@ pub fn with_place(test: impl FnOnce(Place)) {
     let target = Target { location, key: KEY.to_owned(), ..Target::default() };
     let random = blake3::Hasher::new().update(seed.as_bytes()).finalize_xof();
     let stall_s = ev_pace::deadline(Duration::from_secs(60)).as_secs();
-    test(Place { target, stall_s, has_damage: false, random, ids: Vec::new() });
+    test(Place { target, cache: path("cache"), stall_s, has_damage: false, random, ids: Vec::new() });
 }
 
-fn newer_restic() -> PathBuf {
+/// Something that xtask has put into the build folder.
+pub fn unpacked(name: &str) -> PathBuf {
     let program = std::env::current_exe().unwrap();
-    let mut places = program.ancestors().map(|folder| folder.join("restic-of-debian-13/usr/bin/restic"));
-    places.find(|path| path.exists()).expect("the restic of Debian 13 is missing: run `cargo xtask setup`")
+    let found = program.ancestors().map(|folder| folder.join(name)).find(|path| path.exists());
+    found.unwrap_or_else(|| panic!("{name} is missing: run `cargo xtask setup`"))
 }
 
 /// The command that writes files of a repository without restic.
@@ -99,21 +105,33 @@ impl Drop for Running {
 }
 
 impl Running {
-    pub fn outcome(mut self) -> Result<Answer, Failure> {
-        let last = BufReader::new(self.0.stdout.take().unwrap()).lines().map(Result::unwrap).last().unwrap();
-        eprintln!("{last}");
-        match serde_json::from_str(&last).unwrap() {
-            Said::Done(answer) => Ok(answer),
-            Said::Failed(failure) => Err(failure),
-            Said::Progress { .. } => panic!("the program has ended without an answer"),
+    pub fn outcome(self) -> Result<Answer, Failure> {
+        self.follow(|_, _| {})
+    }
+
+    /// Gives the bytes and the step of each report of progress to `watch`.
+    pub fn follow(mut self, mut watch: impl FnMut(u64, Step)) -> Result<Answer, Failure> {
+        let mut outcome = None;
+        for line in BufReader::new(self.0.stdout.take().unwrap()).lines().map(Result::unwrap) {
+            match serde_json::from_str(&line).unwrap() {
+                Said::Done(answer) => outcome = Some(Ok(answer)),
+                Said::Failed(failure) => outcome = Some(Err(failure)),
+                Said::Progress { done_bytes, step, .. } => {
+                    watch(done_bytes, step);
+                    continue;
+                }
+            }
+            eprintln!("{line:.2000}");
         }
+        outcome.expect("the program has ended without an answer")
     }
 }
 
 impl Place {
     pub fn start(&self, work: Work) -> Running {
-        let order = Order { target: self.target.clone(), cache: path("cache"), stall_s: self.stall_s, work };
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ev-backup"));
+        let order = Order { target: self.target.clone(), cache: self.cache.clone(), stall_s: self.stall_s, work };
+        let other = std::env::var_os("EV_TEST_PROGRAMS").map(|folder| PathBuf::from(folder).join("ev-backup"));
+        let mut command = Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_ev-backup").into()));
         command.env("EVENKEEL_BACKUP_NICE", "0").stdin(Stdio::piped()).stdout(Stdio::piped());
         let running = Running(command.spawn().unwrap());
         writeln!(running.0.stdin.as_ref().unwrap(), "{}", serde_json::json!(order)).unwrap();
@@ -164,7 +182,7 @@ impl Place {
             files: disk(&format!("copy-{next}")),
             base: self.ids.last().map(|id| Base { id: id.clone(), files: disk(&format!("copy-{}", next - 1)) }),
             has_damage: self.has_damage,
-            pool: None,
+            pool: Some("first pool".to_owned()),
             sizes: BTreeMap::new(),
         }
     }
@@ -181,6 +199,23 @@ impl Place {
         let Ok(Answer::Listed(all)) = self.run(Work::List) else { panic!() };
         assert!(all.iter().all(|listed| listed.vm == "web, 01" && listed.summary == SUMMARY));
         all.into_iter().map(|listed| (listed.id, listed.unix_ms.try_into().unwrap())).collect()
+    }
+
+    pub fn survey(&self, is_proof: bool) -> Survey {
+        let Ok(Answer::Surveyed(survey)) = self.run(Work::Survey { is_proof }) else { panic!() };
+        survey
+    }
+
+    /// The flaw of each backup in the target, the oldest first.
+    pub fn flaws(&self) -> Vec<Option<Flaw>> {
+        self.survey(true).backups.iter().map(|listed| listed.flaw).collect()
+    }
+
+    /// The file of a backup's seal.
+    pub fn seal(&self, place: usize) -> String {
+        let found = shell(&format!("restic snapshots --no-lock --json --tag evenkeel-seals={}", self.ids[place]));
+        let found: serde_json::Value = serde_json::from_str(&found).unwrap();
+        format!("repository/snapshots/{}", found[0]["id"].as_str().unwrap())
     }
 
     /// Panics if the restored disk differs from the copy.
