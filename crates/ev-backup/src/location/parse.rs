@@ -105,10 +105,11 @@ fn short_sftp(text: &str, origin: Origin) -> Result<Location> {
     if origin == Origin::Typed && may_hide_password(path) {
         return Err(LocationError::Password);
     }
-    if authority.contains('[') {
+    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    // Only the other form can have an IPv6 address.
+    if host.starts_with('[') {
         return Err(LocationError::Form(Kind::Sftp));
     }
-    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (user, host) = (parts::user(Kind::Sftp, user)?, parts::host(Kind::Sftp, host)?);
     let location = Location { user, host, path: sftp_path(path)?, ..empty(Kind::Sftp) };
     let Some((port, rest)) = port_before_path(path).filter(|_| origin == Origin::Typed) else { return Ok(location) };

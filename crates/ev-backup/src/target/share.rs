@@ -20,6 +20,8 @@ const NFS_OPTIONS: &str = "soft,timeo=300,retrans=2,retry=0,nolock,lookupcache=p
 /// `echo_interval`: the connection fails after about 90 s without an answer. `nosharesock`: no other mount uses it.
 /// `nodfs`: the server can't send this host and its password to another server.
 const SMB_OPTIONS: &str = "soft,echo_interval=30,nosharesock,nohandlecache,nodfs,file_mode=0600,dir_mode=0700";
+/// The file with the user and the password of SMB. It is beside the mount point, until the helper has ended.
+const CREDENTIALS: &str = "credentials";
 
 /// Why a mount helper has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,7 +49,7 @@ pub fn mount(target: &Target, location: &Location, hidden: &Path) -> Result<Path
     fs::create_dir(&place).context("make a folder in memory")?;
     let below = match location.kind() {
         Kind::Nfs => mount_nfs(location, &place)?,
-        _ => mount_smb(target, location, &place, &hidden.join("credentials"))?,
+        _ => mount_smb(target, location, &place)?,
     };
     let mount = c_path(&place).context("name the mount")?;
     // SAFETY: `restrict` only makes a system call.
@@ -77,14 +79,15 @@ fn mount_nfs(location: &Location, place: &Path) -> Result<PathBuf> {
 }
 
 /// Returns the path below the share.
-fn mount_smb(target: &Target, location: &Location, place: &Path, file: &Path) -> Result<PathBuf> {
+fn mount_smb(target: &Target, location: &Location, place: &Path) -> Result<PathBuf> {
+    let file = &place.with_file_name(CREDENTIALS);
     let helper = Helper::find("mount.cifs", "cifs-utils", location)?;
     let (share, below) = location.path().split_once('/').unwrap_or((location.path(), ""));
     let account = match given(&target.user).or(location.user()) {
         Some(user) => {
             fs::write(file, credentials(user, given(&target.secret))?).context("write a file in memory")?;
-            // The helper runs in that file's folder, because a comma in the folder's path would end the option.
-            format!("credentials={}", file.file_name().unwrap_or_default().display())
+            // The helper runs in the mount point. A comma in the file's full path would end the option.
+            format!("credentials=../{CREDENTIALS}")
         }
         None if given(&target.secret).is_some() => return fail(Cause::Other, "a password for SMB needs a user"),
         None => "guest".to_owned(),
@@ -127,7 +130,7 @@ impl Helper {
         let port = self.port.map(|port| format!(",port={port}")).unwrap_or_default();
         let mut command = watchdog::command(&self.program);
         command.arg(share).arg(place).args(["-n", "-o", &format!("{options}{port}")]);
-        let ended = tool::run(command.current_dir(place.parent().unwrap_or(place)))?;
+        let ended = tool::run(command.current_dir(place))?;
         let lines: Vec<_> = ended.messages.lines().filter(|line| !line.starts_with("Refer to ")).collect();
         let said = lines.join("\n");
         Ok((!ended.is_success).then(|| (refusal_of(&said.replace(share, "")), quote(&said))))

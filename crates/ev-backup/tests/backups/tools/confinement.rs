@@ -108,6 +108,22 @@ fn a_new_folder_is_made_only_on_request_and_tells_its_room() {
 }
 
 #[test]
+fn a_drive_is_busy_while_a_work_uses_it() {
+    with_place(|mut place| {
+        // As on a host, unmounting reaches the namespace of the program.
+        shell("mount --make-shared .; mkdir drive; mount -t tmpfs none drive; mkdir drive/vms");
+        shell("printf '#!/bin/sh\ntouch started; exec sleep infinity' >stand-in; chmod +x stand-in");
+        shell("mount --bind stand-in \"$(command -v restic)\"");
+        place.target.location = path("drive/vms").display().to_string();
+        let running = place.start(Work::Open { create: false });
+        wait_until(|| !shell("find . -name started").is_empty());
+        assert!(shell("umount drive 2>&1 || true").contains("busy"));
+        drop(running);
+        shell("umount drive");
+    });
+}
+
+#[test]
 fn a_folder_whose_mount_hangs_ends_the_work_as_stalled() {
     with_place(|mut place| {
         // No program answers the requests of this file system.

@@ -44,7 +44,7 @@ fn use_share(place: &mut Place) {
     assert!((3 << 30..4 << 30).contains(&room.total_bytes), "{room:?}");
     // The new repository's key file costs too much time in an emulated machine.
     let folder = "share/new folder/vms";
-    shell(&format!("rm '{folder}/config' '{folder}'/keys/*; rm -r '{folder}'"));
+    shell(&format!("test -s '{folder}/config'; rm -r '{folder}'"));
     shell(&format!("{} repository '{}'; chown -R --reference=share share", craft(folder), place.target.key));
     place.write(0, 5 * MIB);
     place.store().unwrap();
@@ -107,7 +107,9 @@ fn an_nfs_share_is_a_target_and_holds_nothing_up_when_it_hangs() {
         );
         let _ports = spawn(&format!("{run} rpcbind -f"));
         wait_until(|| TcpStream::connect("127.0.0.1:111").is_ok());
-        shell(&format!("{run} exportfs -o fsid=1,rw,no_subtree_check,anonuid=1234,anongid=1234 127.0.0.1:/run/share"));
+        shell(&format!(
+            "{run} exportfs -i -o fsid=1,rw,no_subtree_check,anonuid=1234,anongid=1234 127.0.0.1:/run/share"
+        ));
         let _exports = spawn(&format!("{run} rpc.mountd --foreground --port 20048"));
         wait_until(|| TcpStream::connect("127.0.0.1:20048").is_ok());
         let _server = NfsServer;
