@@ -38,6 +38,12 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "backups-damaged":
     case "backups-not-deleted":
     case "backups-unchecked":
+    case "last-backups-deleted":
+    case "backup-target-unconfirmed":
+    case "backup-target-removed":
+    case "backup-target-local":
+    case "backup-target-low":
+    case "backup-key-pending":
       return { name: "Look at the backups", address: pageOf("backups") };
     case "storage-low": {
       // The VM whose snapshot takes the most space there.
@@ -46,6 +52,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     }
     case "schedule-failed":
     case "schedule-late":
+    case "schedule-idle":
       return { name: "Look at the schedules", address: pageOf("backups") };
     case "no-pool-master":
       return { name: "See who is silent", address: pageOf("hosts") };
@@ -66,6 +73,10 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "certificate-ended":
     case "certificate-key-known":
       return { name: "Change the certificate", address: pageOf("settings", "certificates") };
+    case "secret-known":
+      if (details.secret === "password" || details.secret === "second-factor") return { name: "Look at the users", address: pageOf("settings", "users") };
+      if (details.secret === "receiver" || details.secret === "snmp-reader") return { name: "Change the secret", address: pageOf("settings", "notifications") };
+      return { name: "Look at the backups", address: pageOf("backups") };
     case "drill-failed":
       return { name: "Look at the drills", address: pageOf("backups") };
     case "receiver-away":

@@ -22,12 +22,60 @@ pub struct BackupTargetView {
     pub checked: Timestamp,
     /// What the last check found, or why it failed.
     pub trouble: Option<String>,
+    /// The place was named without a fresh password, and no person has confirmed it.
+    #[serde(default)]
+    pub is_unconfirmed: bool,
+    /// The place that an undo would restore.
+    pub former_location: Option<String>,
+    /// The drive of a host that the folder is on, until a person accepts that.
+    pub local_drive: Option<String>,
+    /// The pool tries no deletion there.
+    #[serde(default)]
+    pub is_append_only: bool,
+    /// A new recovery key waits for its confirmation.
+    #[serde(default)]
+    pub is_key_pending: bool,
+    pub region: Option<String>,
+    pub proxy: Option<String>,
+    #[serde(default)]
+    pub is_virtual_host: bool,
+    /// Measured when the pool last worked with the target. Absent: this kind of target does not say.
+    pub free_bytes: Option<u64>,
+    pub total_bytes: Option<u64>,
+    /// The newest failed job of the last seven days, unless the same work has succeeded since.
+    pub last_failure: Option<TargetFailure>,
+}
+
+/// A job that has failed with a target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TargetFailure {
+    pub job: u64,
+    pub time: Timestamp,
+    pub message: String,
+}
+
+/// A target that was removed without a fresh password. The pool still has its key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RemovedTargetView {
+    /// Its former name and a number, such as `nas~1`.
+    pub name: String,
+    pub location: String,
+    pub removed: Timestamp,
+    /// How long the pool still keeps it. Absent: nobody has stored the key, so only a person removes it.
+    pub left_s: Option<u64>,
+}
+
+/// The place of a target, as the caller has seen it. The pool refuses the request if it has changed since.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BackupPlace {
+    pub location: String,
+    pub proxy: Option<String>,
 }
 
 /// How hosts reach a target. In a change, an absent field keeps its value.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackupTargetSet {
-    /// A folder, `sftp:USER@HOST:/PATH`, `s3:https://HOST/BUCKET` or `rest:https://HOST/PATH`.
+    /// A folder, `nfs://HOST/PATH`, `smb://HOST/SHARE/PATH`, `sftp:USER@HOST:/PATH`, `s3:https://HOST/BUCKET` or `rest:https://HOST/PATH`.
     pub location: Option<String>,
     /// The recovery key of a repository that exists. Without it, a new target gets a new repository.
     pub key: Option<String>,
@@ -37,6 +85,16 @@ pub struct BackupTargetSet {
     pub secret: Option<String>,
     /// The server's lines of `known_hosts`, or the certificate of its authority as PEM.
     pub trust: Option<String>,
+    /// The region of an S3 bucket. An empty text removes it.
+    pub region: Option<String>,
+    /// `http://SERVER:PORT` of the proxy for S3 or a rest-server. An empty text removes it.
+    pub proxy: Option<String>,
+    /// The S3 server needs the bucket in its host name.
+    pub is_virtual_host: Option<bool>,
+    /// The server refuses deletions, and removes old backups on its own.
+    pub is_append_only: Option<bool>,
+    /// Whether a folder on the system disk or on a storage of VMs is accepted. Absent: it is, but with an alert.
+    pub allow_local: Option<bool>,
 }
 
 /// A new target.
@@ -50,7 +108,7 @@ pub struct BackupTargetAdded {
     pub job: Option<u64>,
 }
 
-/// The copy of a recovery key that a person has stored.
+/// A recovery key, or a person's copy of it.
 #[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct RecoveryKey {
     pub key: String,
@@ -74,6 +132,37 @@ pub struct BackupView {
     /// Absent: the pool found this backup in the target.
     pub read_bytes: Option<u64>,
     pub sent_bytes: Option<u64>,
+}
+
+/// A deleted backup that its target still has. It can be restored and undeleted.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DeletedBackupView {
+    pub id: String,
+    pub vm: String,
+    pub vm_uuid: Uuid,
+    pub target: String,
+    pub taken: Timestamp,
+    pub deleted: Timestamp,
+    pub because: KeptBecause,
+    /// The rest of its grace period. At 0, it stays until its VM has a good backup there. Absent: the server removes it.
+    pub left_s: Option<u64>,
+    /// Why it may not be restorable.
+    pub damaged: Option<String>,
+}
+
+/// Why a deleted backup is still in its target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum KeptBecause {
+    /// A token has deleted it, or a person without a fresh password.
+    NoFreshPassword,
+    /// It has expired after a change of its schedule.
+    ShorterRetention,
+    /// Only the target's server can remove it.
+    AppendOnly,
+    /// A reason of a newer version.
+    #[serde(other)]
+    Other,
 }
 
 /// A new backup.

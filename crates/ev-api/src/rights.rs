@@ -35,7 +35,7 @@ fn callers() -> [(&'static str, Caller); 7] {
 const SUBJECTS: [(&str, &[&str]); 8] = [
     ("VMs", &["vms", "deleted-vms"]),
     ("Disks, snapshots and files", &["disks", "snapshots", "exports", "images", "library"]),
-    ("Backups", &["backups", "backup-targets", "backup-files"]),
+    ("Backups", &["backups", "backup-targets", "backup-files", "deleted-backups", "removed-backup-targets"]),
     ("Hosts, quorum servers, storages and networks", &["hosts", "quorum-servers", "storages", "networks"]),
     ("Events, jobs and alerts", &["events", "jobs", "alerts", "stream", "receivers", "receivers-test", "snmp-readers"]),
     ("Signing in", &["sign-in", "session", "invitations", "second-factor"]),

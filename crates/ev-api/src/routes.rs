@@ -7,9 +7,9 @@ use serde_json::Value;
 use crate::VersionView;
 use crate::audit::{AuditNewest, AuditVerified, AuditView};
 use crate::backup::{
-    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetAdded, BackupTargetSet,
-    BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, RecoveryKey, SettingsRestore,
-    SettingsRestored,
+    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupPlace, BackupRestore, BackupTargetAdded, BackupTargetSet,
+    BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, DeletedBackupView, RecoveryKey,
+    RemovedTargetView, SettingsRestore, SettingsRestored,
 };
 use crate::certificate::{CertificateSet, CertificateView};
 use crate::devices::DevicesChange;
@@ -334,6 +334,14 @@ crate::routes! { documented
     SetBackupTarget: Put "/v1/backup-targets/{name}" [name] (how: BackupTargetSet) -> Done, Administer, Pool, Master;
     /// Removes a backup target from the pool. Its repository keeps the backups.
     RemoveBackupTarget: Delete "/v1/backup-targets/{name}" [name] -> Done, Administer, Pool, Master;
+    /// Lists the targets that were removed without a fresh password.
+    ListRemovedBackupTargets: Get "/v1/removed-backup-targets" -> Vec<RemovedTargetView>, See, Pool, Master;
+    /// Confirms that the place of a backup target is intended.
+    ConfirmBackupPlace: Post "/v1/backup-targets/{name}/confirm" [name] (place: BackupPlace) -> Done, GrantAccess, Pool, Master;
+    /// Restores a backup target that was moved or removed without a fresh password.
+    UndoBackupTarget: Post "/v1/backup-targets/{name}/undo" [name] -> Done, GrantAccess, Pool, Master;
+    /// Gives out a new recovery key. It replaces the old one when it is confirmed.
+    ReplaceRecoveryKey: Post "/v1/backup-targets/{name}/next-key" [name] -> RecoveryKey, GrantAccess, Pool, Master;
     /// Confirms that the recovery key is stored outside of the pool.
     ConfirmRecoveryKey: Post "/v1/backup-targets/{name}/key" [name] (copy: RecoveryKey) -> Done, Administer, Pool, Master;
     /// Checks the backups of a target.
@@ -346,7 +354,11 @@ crate::routes! { documented
     MakeBackup: Post "/v1/vms/{vm}/backups" [vm] (how: BackupMake) -> Done, Operate, Vm, Master;
     /// Lists the backups, the oldest first.
     ListBackups: Get "/v1/backups" -> Vec<BackupView>, See, Part, Master;
-    /// Deletes a backup in its target.
+    /// Lists the deleted backups that their targets still have.
+    ListDeletedBackups: Get "/v1/deleted-backups" -> Vec<DeletedBackupView>, See, Part, Master;
+    /// Lists a deleted backup again.
+    UndeleteBackup: Post "/v1/backups/{id}/undelete" [id] -> Done, Administer, Pool, Master;
+    /// Deletes a backup. Without a fresh password, it stays in its target for seven days.
     DeleteBackup: Delete "/v1/backups/{id}" [id] {how: BackupDelete} -> Done, Administer, Pool, Master;
     /// Makes a new VM from a backup.
     RestoreBackup: Post "/v1/backups/{id}/restore" [id] (how: BackupRestore) -> Done, Administer, Pool, Master;

@@ -104,6 +104,8 @@ kinds! { EVENTS, of_event(EventKind):
     81 WebAuthorityRenewed "The authority for the certificates that browsers get must be imported again."
     82 GuestHung "A guest has hung, and its watchdog restarts it."
     83 DrillReported "A drill has ended with a report."
+    90 BackupsChanged "Backups, a backup target or a schedule of backups were changed."
+    91 ReceiverCutOff "A receiver of alerts was removed or changed without a fresh password."
     other AlertBegan other AlertOver
 }
 
@@ -165,6 +167,14 @@ kinds! { ALERTS, of_alert(AlertKind):
     167 ScheduleFailed "A run of a schedule has failed."
     168 ScheduleLate "A run of a schedule is late."
     170 DrillFailed "A drill has found a broken promise."
+    180 LastBackupsDeleted "The last good backups of a VM were deleted without a fresh password."
+    181 BackupTargetUnconfirmed "No person has confirmed the place of a backup target."
+    182 BackupTargetRemoved "A backup target was removed without a fresh password."
+    183 BackupTargetLocal "A backup target is on the system disk of a host, or on a storage of VMs."
+    184 BackupTargetLow "A backup target is nearly full."
+    185 BackupKeyPending "The replacement of a recovery key is not finished."
+    186 ScheduleIdle "A schedule makes no backups."
+    187 SecretKnown "Somebody outside of the pool knows one of its secrets."
 }
 
 /// The number of the notification that tells of an event.

@@ -1,5 +1,6 @@
 //! The command line as clap reads it.
 
+mod backup_targets;
 mod backups;
 mod certificates;
 mod devices;
@@ -22,7 +23,8 @@ mod vms;
 
 use std::path::PathBuf;
 
-pub use backups::{BackupAccessArgs, BackupCommand};
+pub use backup_targets::{BackupAccessArgs, BackupTargetCommand};
+pub use backups::BackupCommand;
 pub use certificates::CertificateCommand;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use devices::{DeviceCommand, When};

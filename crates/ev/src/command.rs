@@ -3,6 +3,7 @@
 mod audit;
 mod backup;
 mod backup_settings;
+mod backup_target;
 mod certificate;
 mod check;
 mod cloud_init;

@@ -29,7 +29,8 @@ const GROUPS: [(&str, &str); 15] = [
     (
         "Backups",
         "vm-backup backup-list backup-restore backup-files backup-restore-all backup-restore-settings backup-verify backup-delete \
-         backup-target-list backup-target-add backup-key-confirm backup-target-set backup-target-remove",
+         backup-undelete backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
+         backup-target-confirm backup-target-undo backup-target-remove",
     ),
     ("Schedules", "schedule-list schedule-add schedule-set schedule-remove"),
     ("Drills", "drill drill-list drill-show"),

@@ -6,6 +6,7 @@ pub mod bridges;
 pub mod consensus_group;
 pub mod drills;
 pub mod drives;
+mod expiry;
 pub mod feed;
 pub mod heartbeat_targets;
 pub mod history;

@@ -9,6 +9,7 @@ pub mod backups;
 pub mod diagnostics;
 pub mod disks;
 pub mod drill;
+pub mod guard;
 pub mod jobs;
 pub mod licence;
 pub mod members;

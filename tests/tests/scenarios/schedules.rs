@@ -76,7 +76,7 @@ fn a_target_that_refuses_deletions_raises_an_alert_until_the_schedule_keeps_more
     let (pool, nas) = (Pool::create(&lab), lab.outside("nas"));
     ev(pool, "vm-create till --disk 16M");
     pool.ok("h1", &["backup-target-add", "nas", nas.to_str().expect("a plain path")]);
-    ev(pool, "schedule-add often backup --vm till --to nas --every 10s --keep-last 50");
+    ev(pool, "schedule-add often backup --vm till --to nas --every 10s --keep-last 2");
     let count = || pool.json::<Vec<serde_json::Value>>("h1", &["backup-list"]).len();
     eventually("a backup", LIMIT, || if count() > 0 { Ok(()) } else { Err("none yet") });
     let chattr = |flag| {
@@ -87,7 +87,6 @@ fn a_target_that_refuses_deletions_raises_an_alert_until_the_schedule_keeps_more
     };
     let _unlock = scopeguard::guard((), |()| drop(chattr("-i")));
     assert!(chattr("+i").expect("find runs").success());
-    ev(pool, "schedule-set often --keep-last 1");
     wait_for_alerts(pool, "the deletion to fail", |alerts| alerts.contains("backups-not-deleted"));
     println!("{}", ev(pool, "alert-list"));
     ev(pool, "schedule-set often --keep-last 50");

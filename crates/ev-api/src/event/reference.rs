@@ -50,6 +50,11 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
         "schedule-failed" | "schedule-late" => {
             json!({"schedule": "nightly", "kept": "It still keeps 9 backups, the newest from 2026-12-27 02:00 UTC"})
         }
+        "backup-target-unconfirmed" => json!({"location": "rest:https://far.example.com/vms", "former": "/mnt/nas"}),
+        "backup-target-removed" => json!({"name": "backup~1", "location": "/mnt/nas"}),
+        "backup-target-local" => json!({"drive": "the system disk of alpha"}),
+        "schedule-idle" => json!({"schedule": "nightly", "idleness": {"other-repository": "nas"}}),
+        "secret-known" => json!({"secret": "recovery-key"}),
         "vm-trouble" => json!({"host": "alpha"}),
         _ => json!({}),
     };

@@ -124,7 +124,8 @@ impl Tidy {
         if let Some(reason) = self.failure.take() {
             return self.fail(state, reason);
         }
-        let damaged = state.backups.values().filter(|one| one.target == self.target && one.damaged.is_some()).count();
+        let listed = state.backups.values().filter(|one| one.target == self.target && one.deleted.is_none());
+        let damaged = listed.filter(|one| one.damaged.is_some()).count();
         let known = state.backup_targets.get(&self.target);
         match &self.purpose {
             Purpose::List => {

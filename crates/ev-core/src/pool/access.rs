@@ -6,6 +6,8 @@ pub(super) mod labels;
 
 pub(super) mod web;
 
+pub(super) mod exposed;
+
 pub(super) mod keys;
 
 pub(super) mod second_factor;

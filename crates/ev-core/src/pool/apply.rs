@@ -118,7 +118,7 @@ impl PoolState {
             Command::VmLabels { id, labels } => self.set_labels(id, labels),
             Command::VmDelete { id } => self.delete_vm(id, unix_ms),
             Command::VmRestore { id, name } => self.restore_vm(id, name),
-            Command::VmPurge { id } => self.purge_vm(id, unix_ms),
+            Command::VmPurge { id } => self.purge_vm_loudly(unix_ms, by, id),
             Command::VmDesire { id, desired } => self.desire(id, desired),
             Command::VmBoot { id, boot } => self.set_boot(id, boot),
             Command::VmDevices { id, devices } => self.set_devices(id, devices),
@@ -142,6 +142,7 @@ impl PoolState {
             }
             Command::Snapshot { id, change } => self.change_snapshot(unix_ms, id, change),
             Command::Backups { target, change } => self.change_backups(unix_ms, by, target, *change),
+            Command::Guard { change } => self.change_guard(unix_ms, by, *change),
             Command::DiskCompared { vm, disk, outcome } => self.disk_compared(unix_ms, vm, disk, outcome),
             Command::StorageMark { host, mark } => self.raise_storage_mark(host, mark),
             Command::Job { vm, kind, begin } => self.begin_job(unix_ms, by, vm, kind, begin),

@@ -8,9 +8,14 @@
 //! ```
 //! A backup is listed only after its target has all of it. It stops counting as good before its deletion begins.
 
+pub(super) mod deleted;
+pub(super) mod guard;
 mod heirs;
 pub(super) mod listing;
+pub(super) mod news;
+pub(super) mod places;
 pub(super) mod saved;
+mod scheduled;
 pub(super) mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +32,9 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::features::FeatureLevel;
 use crate::ids::{HostId, SnapshotId, VmId};
+use deleted::Deletion;
 use listing::ListState;
+use places::TargetGuard;
 use work::BackupWork;
 
 /// Most targets of a pool. One more is refused.
@@ -60,6 +67,23 @@ pub struct BackupAccess {
     pub secret: Option<Sealed>,
     /// The server's lines of `known_hosts`, or the certificate of its authority.
     pub trust: Option<String>,
+    /// The region of S3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<String>,
+    /// `http://SERVER:PORT`, without a password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<String>,
+    /// S3 gets the bucket as a part of the server's name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_virtual_host: bool,
+}
+
+impl BackupAccess {
+    /// A place that needs no credentials.
+    #[must_use]
+    pub fn new(location: String, key: Sealed) -> Self {
+        Self { location, key, user: None, secret: None, trust: None, region: None, proxy: None, is_virtual_host: false }
+    }
 }
 
 /// A repository outside of the pool.
@@ -83,6 +107,8 @@ pub struct BackupTarget {
     pub bases: BTreeMap<VmId, (BackupId, SnapshotId)>,
     #[serde(default)]
     pub list: ListState,
+    #[serde(default)]
+    pub guard: TargetGuard,
 }
 
 impl BackupTarget {
@@ -98,6 +124,7 @@ impl BackupTarget {
             undeleted,
             bases,
             list: ListState::default(),
+            guard: TargetGuard::default(),
         }
     }
 }
@@ -122,6 +149,9 @@ pub struct Backup {
     /// The pool that made it. Release 0.2 did not record that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pool: Option<String>,
+    /// It has left the list that people see, but the target still has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted: Option<Deletion>,
 }
 
 /// How this pool made a backup.
@@ -150,12 +180,13 @@ impl Backup {
             run: None,
             number: 0,
             pool: None,
+            deleted: None,
         }
     }
 
     #[must_use]
     pub fn is_good(&self) -> bool {
-        self.damaged.is_none() && !self.is_leaving
+        self.damaged.is_none() && !self.is_leaving && self.deleted.is_none()
     }
 
     /// Sorts the backups of a VM in one target, the newest last. The numbers of jobs and backups rise even when a clock jumps.
@@ -308,7 +339,7 @@ impl PoolState {
     /// Why the target gets no further backup.
     pub fn check_new_backup(&self, target: &str) -> Result<(), Refusal> {
         self.backup_target(target)?;
-        if self.backups.len() >= BACKUPS_MAX { Err(Refusal::TooManyBackups(BACKUPS_MAX)) } else { Ok(()) }
+        if self.counted_backups() >= BACKUPS_MAX { Err(Refusal::TooManyBackups(BACKUPS_MAX)) } else { Ok(()) }
     }
 
     /// # Errors
@@ -377,7 +408,7 @@ impl PoolState {
             }
             (BackupChange::Away, Some(target)) => target.list.is_away = true,
             (BackupChange::Found { backups }, _) => {
-                for (id, backup) in backups.into_iter().take(BACKUPS_MAX.saturating_sub(self.backups.len())) {
+                for (id, backup) in backups.into_iter().take(BACKUPS_MAX.saturating_sub(self.counted_backups())) {
                     self.backups.entry(id).or_insert(backup);
                 }
             }
@@ -396,7 +427,9 @@ impl PoolState {
                         .take_if(|why| why == BACKUP_VANISHED || (knows_flaws && listing::is_of_listing(why)));
                 });
             }
-            (BackupChange::Gone { ids }, _) => self.backups.retain(|id, one| !(one.is_leaving && ids.contains(id))),
+            (BackupChange::Gone { ids }, _) => {
+                self.backups.retain(|id, one| !((one.is_leaving || one.deleted.is_some()) && ids.contains(id)))
+            }
         }
         Ok(Outcome::Done)
     }
@@ -410,7 +443,7 @@ impl PoolState {
     }
 
     pub(crate) fn backup_alerts(&self) -> Vec<AlertKind> {
-        let mut alerts = Vec::new();
+        let mut alerts = self.guard_alerts();
         for (name, target) in &self.backup_targets {
             if !target.is_key_stored {
                 alerts.push(AlertKind::BackupKeyNotStored { name: name.clone() });
@@ -419,7 +452,7 @@ impl PoolState {
             // Damage has its own alert, and stops deletions on purpose.
             let undeleted = target.undeleted.clone().filter(|_| target.damage.is_none());
             alerts.extend(undeleted.map(|why| AlertKind::BackupsNotDeleted { name: name.clone(), why }));
-            let its = || self.backups.iter().filter(|(_, backup)| backup.target == *name);
+            let its = || self.backups.iter().filter(|(_, one)| one.target == *name && one.deleted.is_none());
             let first = its().find_map(|(id, backup)| {
                 let why = backup.damaged.as_ref()?;
                 Some(format!("backup {} of {}: {why}", id.short(), backup.vm_name))

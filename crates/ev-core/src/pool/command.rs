@@ -14,6 +14,7 @@ use super::access::users::{HandOver, Invitation, Session, User};
 use super::access::web::{OwnCertificate, WebAuthority};
 use super::author::Author;
 use super::backups::BackupChange;
+use super::backups::guard::GuardChange;
 use super::drills::DrillChange;
 use super::events::alerts::{Alert, Severity};
 use super::events::event_kind::EventKind;
@@ -375,6 +376,10 @@ pub enum Command {
         target: String,
         change: Box<BackupChange>,
     },
+    /// Changes backups, a target or a schedule so that a stolen token does no lasting harm.
+    Guard {
+        change: Box<GuardChange>,
+    },
     /// Both replicas of a disk were compared. One that ended no later than the last is known already.
     DiskCompared {
         vm: VmId,
@@ -488,7 +493,7 @@ impl Command {
             Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
             Self::Backups { change, .. } => change.needs(),
-            Self::JobCancel { .. } | Self::UserRestore { .. } => FeatureLevel::SAFE_BACKUPS,
+            Self::JobCancel { .. } | Self::UserRestore { .. } | Self::Guard { .. } => FeatureLevel::SAFE_BACKUPS,
             Self::VmHardware { change, .. } => change.needs(),
             Self::VmAuthority { change, .. } => change.needs(),
             Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,

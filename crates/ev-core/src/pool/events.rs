@@ -14,6 +14,8 @@ pub(super) mod alerts;
 
 pub(super) mod event_kind;
 
+pub(super) mod guard_alerts;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -270,6 +272,7 @@ impl PoolState {
             | Command::OtherPools { .. }
             | Command::Schedule { .. }
             | Command::Backups { .. }
+            | Command::Guard { .. }
             | Command::MemberTells { .. }
             | Command::NetworkRemove { .. }
             | Command::SettingsSet { .. }

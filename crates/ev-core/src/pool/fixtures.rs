@@ -202,7 +202,7 @@ pub(crate) fn add_backup(
 ) -> BackupId {
     if !state.backup_targets.contains_key(target) {
         let key = Sealed(String::new());
-        let access = BackupAccess { location: format!("/mnt/{target}"), key, user: None, secret: None, trust: None };
+        let access = BackupAccess::new(format!("/mnt/{target}"), key);
         let add = BackupChange::Add { access, repository: target.to_owned(), is_key_stored: true };
         state.change_backups(unix_ms, None, target.to_owned(), add).expect("a new target");
         state

@@ -44,6 +44,7 @@ mod upgrade;
 mod vms;
 
 pub use access::audit::{AuditMark, MARKED_DAYS_MAX};
+pub use access::exposed::SecretKind;
 pub use access::keys::{Impostor, KeyHash, KnownMembers, Proof, SharedKeysInfo};
 pub use access::labels::{LABELS_MAX, check_labels};
 pub use access::second_factor::{FactorChange, SecondFactor, SignInCode};
@@ -55,7 +56,11 @@ pub use access::users::{GRANTS_MAX, HandOver, Invitation, NOTED_MS, SESSIONS_OF_
 pub use access::web::{API_NAMES_MAX, OwnCertificate, Web, WebAuthority, covers, is_dns_name, plain_name};
 pub use alone::{Continuation, Descent, NUMBERS_LEFT_FREE};
 pub use author::Author;
+pub use backups::deleted::{BackupFate, Deletion, DeletionCause, OPERATORS_BACKUPS_MAX};
+pub use backups::guard::{GRACE_MS, GRACE_TICK_MS, Guard, GuardChange};
 pub use backups::listing::{BACKUP_UNSEALED, Flaw, ListState, Listing};
+pub use backups::news::BackupNews;
+pub use backups::places::{LocalDrive, Marks, REMOVED_TARGETS_MAX, RemovedTarget, TargetGuard, TargetRoom};
 pub use backups::saved::{LeftOut, Missing, SavedSettings, SettingsPart};
 pub use backups::work::{BackupWork, Consent, backup_snapshot_name};
 pub use backups::{
@@ -69,6 +74,7 @@ pub use events::alert_story::{Causes, Story};
 pub use events::alerts::{ALERTS_MAX, Alert, Severity};
 pub use events::causes::{Cause, SAME_CAUSE_MS};
 pub use events::event_kind::{EventKind, Repaired};
+pub use events::guard_alerts::Idleness;
 pub use events::receivers::{
     Chat, ChatFormat, Mail, MailSecurity, OAuth, RECEIVERS_MAX, Receiver, Sealed, Snmp, SnmpReader, SnmpVersion,
     Target, WatchUrl, Way, Webhook, snmp_secret_fault,

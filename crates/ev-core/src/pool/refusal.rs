@@ -53,6 +53,22 @@ pub enum Refusal {
     LastBackup(String),
     #[error("the disks of {0} differ from those of the backup: restore it as a new VM (ev backup-restore --name)")]
     BackupHasOtherDisks(String),
+    #[error(
+        "the VM has {0} backups outside of schedules, which is the limit for operators: let an administrator delete some"
+    )]
+    TooManyBackupsOfVm(usize),
+    #[error("the backup {0} is not deleted: ev backup-list --deleted shows those that are")]
+    BackupNotDeleted(String),
+    #[error("the target is removing the data of backup {0} already: ev backup-list --deleted shows the other backups")]
+    BackupIsLeaving(String),
+    #[error("the target {target} is at {location} now: check that place, and repeat the command")]
+    TargetMoved { target: String, location: String },
+    #[error("no person has confirmed the place of {0}: run ev backup-target-confirm {0}, or ev backup-target-undo {0}")]
+    TargetUnconfirmed(String),
+    #[error("the target {0} has no former place: ev backup-target-list --removed shows the names of removed targets")]
+    NothingToUndo(String),
+    #[error("the pool keeps {0} removed targets, which is its limit: remove this one as root or with a fresh password")]
+    TooManyRemovedTargets(usize),
     #[error("there is no user {0}: ev user-list shows them")]
     NoSuchUser(String),
     #[error("the invitation was used already, or has ended: ask for a new one (ev user-invite)")]

@@ -1,6 +1,6 @@
 //! Schedules in the pool state: their settings, their runs, and the copies that they have made. `crate::schedules` decides.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,12 @@ pub struct Schedule {
     pub runs: BTreeMap<VmId, Run>,
     /// The copies of each VM, in the order in which they were made. The schedule deletes no others.
     pub made: BTreeMap<VmId, Vec<Made>>,
+    /// The backups that it had when its retention was last shortened. They get a grace period when they expire.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shielded: BTreeSet<BackupId>,
+    /// The repository that its target had when that was removed. `None`: the target was never removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository: Option<String>,
 }
 
 /// The settings of a schedule.
@@ -103,6 +109,11 @@ pub enum ScheduleChange {
 
 impl Schedule {
     #[must_use]
+    pub fn new(plan: Plan) -> Self {
+        Self { plan, runs: BTreeMap::new(), made: BTreeMap::new(), shielded: BTreeSet::new(), repository: None }
+    }
+
+    #[must_use]
     pub fn run(&self, vm: VmId) -> Run {
         self.runs.get(&vm).cloned().unwrap_or_default()
     }
@@ -166,7 +177,7 @@ impl PoolState {
         }
         // A job of an earlier schedule with this name can have ended after the removal.
         self.disown_backups(name);
-        self.schedules.insert(name.to_owned(), Schedule { plan, runs: BTreeMap::new(), made: BTreeMap::new() });
+        self.schedules.insert(name.to_owned(), Schedule::new(plan));
         Ok(())
     }
 
@@ -177,7 +188,11 @@ impl PoolState {
     }
 
     /// Adds the new backups of a VM, and drops the copies and VMs that no longer exist.
-    fn update_made(&mut self, name: &str, vm: VmId) {
+    pub(super) fn update_made(&mut self, name: &str, vm: VmId) {
+        // The backups of a removed target can return with it.
+        if self.schedules.get(name).is_some_and(|schedule| schedule.has_lost_repository(self)) {
+            return;
+        }
         let Some(schedule) = self.schedules.get_mut(name) else { return };
         let made = schedule.made.entry(vm).or_default();
         made.retain(|one| match one {
@@ -192,6 +207,9 @@ impl PoolState {
         let exists = |id: &VmId| *id == vm || self.vms.contains_key(id) || self.deleted.contains_key(id);
         schedule.made.retain(|id, _| exists(id));
         schedule.runs.retain(|id, _| exists(id));
+        let all = &schedule.made;
+        let is_own = |id: &BackupId| all.values().flatten().any(|one| matches!(one, Made::Backup(its) if its == id));
+        schedule.shielded.retain(|id| self.backups.contains_key(id) || is_own(id));
     }
 
     /// Gives a new snapshot to the schedule whose job takes it, unless a person has asked for the same name.

@@ -11,6 +11,7 @@ use super::access::tokens::{AdminTokenInfo, Token, admin_tokens};
 use super::access::users::{Session, User};
 use super::access::web::Web;
 use super::alone::Continuation;
+use super::backups::guard::Guard;
 use super::backups::{Backup, BackupId, BackupTarget};
 use super::drills::Drills;
 use super::events::Event;
@@ -76,6 +77,11 @@ pub struct PoolState {
     pub backup_targets: BTreeMap<String, BackupTarget>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub backups: BTreeMap<BackupId, Backup>,
+    #[serde(default, skip_serializing_if = "Guard::is_empty")]
+    pub guard: Guard,
+    /// Fingerprints of the secrets that the pool had when its shared keys were last renewed.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub exposed: BTreeSet<u64>,
     /// One-time tokens, by the BLAKE3 hash (hexadecimal) of their secret.
     pub tokens: BTreeMap<String, Token>,
     /// API tokens of administrators, by the BLAKE3 hash (hexadecimal) of their secret. Older states have the hashes alone.

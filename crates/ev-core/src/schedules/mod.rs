@@ -25,7 +25,7 @@ pub use timing::{Every, Timing, TimingFault};
 use crate::access::Scope;
 use crate::ids::VmId;
 pub use crate::pool::schedules::{Failure, Made, Plan, Run, Schedule, ScheduleChange, Work};
-use crate::pool::{AlertKind, JobKind, PoolState};
+use crate::pool::{AlertKind, Idleness, JobKind, PoolState};
 use crate::vm::Vm;
 
 /// The key of a drill's run.
@@ -106,6 +106,18 @@ impl Schedule {
         timing.next_after(unix_ms, zone)
     }
 
+    /// Why a schedule of backups makes none.
+    #[must_use]
+    pub fn idleness(&self, state: &PoolState) -> Option<Idleness> {
+        let Work::Backup { target, .. } = &self.plan.work else { return None };
+        if !self.has_lost_repository(state) {
+            return self.plan.vms(state).is_empty().then_some(Idleness::NoVm);
+        }
+        let why =
+            if state.backup_targets.contains_key(target) { Idleness::OtherRepository } else { Idleness::NoTarget };
+        Some(why(target.clone()))
+    }
+
     /// The next step of one run. `None`: the run waits.
     #[must_use]
     pub fn step(&self, vm: VmId, state: &PoolState, unix_ms: u64, zone: &TimeZone) -> Option<Step> {
@@ -139,7 +151,7 @@ impl Schedule {
         };
         let has_turn = || match plan.work {
             Work::Snapshot { .. } => has_turn_for_snapshot(vm, state, unix_ms),
-            Work::Backup { .. } => true,
+            Work::Backup { .. } => !self.has_lost_repository(state),
             // A takeover lowers the protection for a while, so a person has chosen a quiet hour for it.
             Work::Drill => has_time_come(unix_ms.saturating_sub(DRILL_DELAY_MS_MAX)),
         };
@@ -153,11 +165,15 @@ fn has_turn_for_snapshot(vm: VmId, state: &PoolState, unix_ms: u64) -> bool {
     recent.count() < SNAPSHOTS_AT_ONCE && jobs().all(|job| job.vm != Some(vm))
 }
 
-/// The alerts about runs that have failed or are late, each with the name of its object.
+/// The alerts about idle schedules and about runs that have failed or are late, each with the name of its object.
 pub(crate) fn alerts(state: &PoolState, unix_ms: u64) -> Vec<(&str, AlertKind)> {
     let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
     let mut alerts = Vec::new();
     for (name, one) in &state.schedules {
+        if let Some(idleness) = one.idleness(state) {
+            alerts.push((pool, AlertKind::ScheduleIdle { schedule: name.clone(), idleness }));
+            continue;
+        }
         let troubled = one.runs.iter().filter(|(_, run)| run.failure.is_some() || one.plan.is_late(run, unix_ms));
         let subjects = std::cell::LazyCell::new(|| one.plan.subjects(state));
         for (id, run) in troubled.filter(|(id, _)| subjects.contains(*id)) {

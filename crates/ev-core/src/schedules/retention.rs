@@ -44,6 +44,12 @@ impl Keep {
         self.counts().into_iter().map(usize::from).sum()
     }
 
+    /// Whether any rule keeps fewer copies than the same rule of `other`.
+    #[must_use]
+    pub fn has_a_rule_below(self, other: Self) -> bool {
+        self.counts().into_iter().zip(other.counts()).any(|(own, other)| own < other)
+    }
+
     /// The places of the copies that stay. `made_unix_ms` has the good copies, the one that was made last at its end.
     #[must_use]
     pub fn kept(self, made_unix_ms: &[u64], zone: &TimeZone) -> BTreeSet<usize> {

@@ -142,7 +142,7 @@ fn weekly_drill(run: Run) -> Schedule {
     let mut plan = plan(Work::Drill, 0);
     plan.timing.every = Every::Week(4);
     let runs = [(ALL_VMS, Run { due_unix_ms: Some(START_MS), ..run })].into();
-    Schedule { plan, runs, made: [].into() }
+    Schedule { runs, ..Schedule::new(plan) }
 }
 
 /// When that drill begins, if the pool master looks each minute from `from_ms` on.

@@ -56,6 +56,18 @@ pub enum TimingFault {
 }
 
 impl Every {
+    /// Whether runs follow each other sooner than with `other`.
+    #[must_use]
+    pub fn is_shorter_than(self, other: Self) -> bool {
+        let seconds = |every| match every {
+            Self::Seconds(seconds) => seconds,
+            Self::Day => 24 * HOUR_S,
+            Self::Week(_) => 7 * 24 * HOUR_S,
+            Self::Month(_) => 31 * 24 * HOUR_S,
+        };
+        seconds(self) < seconds(other)
+    }
+
     /// Reads an interval. Weekly runs are on Sunday, and monthly runs on the first day.
     ///
     /// # Errors

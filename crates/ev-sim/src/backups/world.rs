@@ -103,13 +103,7 @@ impl World {
     }
 
     pub fn add_target(&mut self, exists: bool) {
-        let access = BackupAccess {
-            location: "/mnt/nas".to_owned(),
-            key: Sealed(String::new()),
-            user: None,
-            secret: None,
-            trust: None,
-        };
+        let access = BackupAccess::new("/mnt/nas".to_owned(), Sealed(String::new()));
         self.change(BackupChange::Add { access, repository: "one".to_owned(), is_key_stored: exists });
     }
 

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
-use super::Wait;
+use super::{BackupTargetCommand, Wait};
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -34,6 +34,9 @@ pub enum BackupCommand {
     List {
         /// Only those of this VM
         vm: Option<String>,
+        /// List the deleted backups that their target still has
+        #[arg(long)]
+        deleted: bool,
     },
     /// Restore a backup as a new VM, or over its VM
     #[command(
@@ -150,84 +153,21 @@ pub enum BackupCommand {
         #[command(flatten)]
         wait: Wait,
     },
-    /// List the backup targets
+    /// List a deleted backup again, while its target still has it
     #[command(
-        name = "backup-target-list",
-        after_help = "Example:
-  ev backup-target-list"
-    )]
-    TargetList,
-    /// Add a backup target, and print its recovery key
-    #[command(
-        name = "backup-target-add",
+        name = "backup-undelete",
         after_help = "Examples:
-  ev backup-target-add nas /mnt/nas/evenkeel
-  ev backup-target-add nas /mnt/nas/evenkeel --key-file nas.key
-  ev backup-target-add far s3:https://s3.example.com/vms --user KEY_ID --secret-file s3.secret"
+  ev backup-undelete 5f0c2ab9
+  ev backup-undelete --all"
     )]
-    TargetAdd {
-        /// Name of the target
-        name: String,
-        /// A folder that all hosts have mounted, or a location that begins with sftp:, s3: or rest:
-        location: String,
-        #[command(flatten)]
-        access: BackupAccessArgs,
+    Undelete {
+        /// The id of the backup, as ev backup-list --deleted shows it
+        #[arg(required_unless_present = "all")]
+        backup: Option<String>,
+        /// All backups that were deleted without a fresh password, or by a changed schedule
+        #[arg(long, conflicts_with = "backup")]
+        all: bool,
     },
-    /// Confirm that the recovery key of a target is stored outside of the pool
-    #[command(
-        name = "backup-key-confirm",
-        after_help = "Example:
-  ev backup-key-confirm nas"
-    )]
-    KeyConfirm {
-        /// Name of the target
-        name: String,
-        /// A file with your copy of the key. Without it, ev asks for the key
-        #[arg(long, value_name = "FILE")]
-        key_file: Option<PathBuf>,
-    },
-    /// Change the credentials or the location of a backup target
-    #[command(
-        name = "backup-target-set",
-        after_help = "Example:
-  ev backup-target-set far --user KEY_ID --secret-file s3.secret"
-    )]
-    TargetSet {
-        /// Name of the target
-        name: String,
-        /// The new location of the same repository. Give the secret again
-        #[arg(long)]
-        location: Option<String>,
-        #[command(flatten)]
-        access: BackupAccessArgs,
-    },
-    /// Remove a backup target from the pool. Its backups stay where they are
-    #[command(
-        name = "backup-target-remove",
-        after_help = "Example:
-  ev backup-target-remove nas"
-    )]
-    TargetRemove {
-        /// Name of the target
-        name: String,
-        /// Do not ask
-        #[arg(long)]
-        yes: bool,
-    },
-}
-
-#[derive(Debug, Args)]
-pub struct BackupAccessArgs {
-    /// A file with the recovery key of a repository that exists
-    #[arg(long, value_name = "FILE")]
-    pub key_file: Option<PathBuf>,
-    /// The access key of S3, or the user of a rest-server
-    #[arg(long)]
-    pub user: Option<String>,
-    /// A file with the secret key of S3, the password of a rest-server, or the private key of SSH
-    #[arg(long, value_name = "FILE")]
-    pub secret_file: Option<PathBuf>,
-    /// A file with the SSH server's lines of known_hosts, or with the certificate of the server's authority
-    #[arg(long, value_name = "FILE")]
-    pub trust_file: Option<PathBuf>,
+    #[command(flatten)]
+    Target(BackupTargetCommand),
 }

@@ -1,18 +1,17 @@
-//! `vm-backup` and `backup-*`.
+//! `vm-backup`, and the commands for the backups in a target.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use ev_api::backup::{
-    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupTargetSet, BackupVerify, BackupsChosen,
-    RecoveryKey, SettingsRestore,
+    BackupDelete, BackupFiles, BackupMake, BackupOver, BackupRestore, BackupVerify, BackupsChosen, DeletedBackupView,
+    KeptBecause, SettingsRestore,
 };
 use ev_api::client::Client;
 use ev_api::routes::{
-    AddBackupTarget, ConfirmRecoveryKey, DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, ListBackupTargets,
-    ListBackups, MakeBackup, RemoveBackupTarget, RestoreBackup, RestoreBackups, RevertToBackup, SetBackupTarget,
-    ShowVm, VerifyBackups,
+    DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, ListBackupTargets, ListBackups, ListDeletedBackups,
+    MakeBackup, RestoreBackup, RestoreBackups, RevertToBackup, ShowVm, UndeleteBackup, VerifyBackups,
 };
 use ev_api::vm::Done;
 use jiff::Timestamp;
@@ -21,23 +20,21 @@ use super::confirm::{answer, confirm};
 use super::host::print_notes;
 use super::job::{follow, outcome, over};
 use super::target::Target;
-use crate::args::{BackupAccessArgs, BackupCommand, Format, Wait};
+use crate::args::{BackupCommand, Format, Wait};
 use crate::exit::Failure;
-use crate::output::{self, bytes, or_dash, table, yes_no};
+use crate::output::{self, bytes, or_dash, table};
 use crate::plain::plain;
-use crate::secret;
 
-const TO_THE_END: Wait = Wait { wait: true, timeout: u64::MAX };
+pub const TO_THE_END: Wait = Wait { wait: true, timeout: u64::MAX };
 
 pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Result<(), Failure> {
     let (done, wait) = match command {
-        BackupCommand::List { vm } => return list(client, format, vm).await,
-        BackupCommand::TargetList => return list_targets(client, format).await,
+        BackupCommand::List { vm, deleted: false } => return list(client, format, vm).await,
+        BackupCommand::List { vm, deleted: true } => return list_deleted(client, format, vm).await,
+        BackupCommand::Undelete { backup, .. } => return undelete(client, backup).await,
+        BackupCommand::Target(command) => return Box::pin(super::backup_target::run(client, format, command)).await,
         BackupCommand::RestoreAll { name, from_pool, wait } => {
             return restore_all(client, format, (name, from_pool), wait).await;
-        }
-        BackupCommand::TargetAdd { name, location, access } => {
-            return add(client, format, name, settings(Some(location), access)?).await;
         }
         BackupCommand::RestoreSettings { name, from, only, yes } => {
             let how = SettingsRestore { backup: from, only, is_plan: false };
@@ -63,69 +60,61 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
             confirm(yes, &id, &format!("Delete the backup {id}?"))?;
             (client.ask(DeleteBackup { id, how: BackupDelete { force } }).await?, wait)
         }
-        BackupCommand::KeyConfirm { name, key_file } => {
-            let key = read(key_file)?.map_or_else(|| secret::typed("Recovery key: "), Ok)?;
-            (client.ask(ConfirmRecoveryKey { name, copy: RecoveryKey { key } }).await?, TO_THE_END)
-        }
-        BackupCommand::TargetSet { name, location, access } => {
-            (client.ask(SetBackupTarget { name, how: settings(location, access)? }).await?, TO_THE_END)
-        }
-        BackupCommand::TargetRemove { name, yes } => {
-            confirm(yes, &name, &format!("Remove {name}? Only your copy of the recovery key then opens its backups."))?;
-            (client.ask(RemoveBackupTarget { name }).await?, TO_THE_END)
-        }
     };
     follow(client, format, &done, wait).await
 }
 
-/// `-` is standard input.
-fn read(file: Option<PathBuf>) -> Result<Option<String>, Failure> {
-    let Some(file) = file else { return Ok(None) };
-    let text =
-        if file == Path::new("-") { std::io::read_to_string(std::io::stdin()) } else { ev_receivers::read_text(&file) };
-    text.map(Some).map_err(|error| {
-        Failure::local(format!("cannot read {}: {error}", file.display())).hint("name a text file in UTF-8")
-    })
-}
-
-fn settings(location: Option<String>, access: BackupAccessArgs) -> Result<BackupTargetSet, Failure> {
-    let BackupAccessArgs { key_file, user, secret_file, trust_file } = access;
-    Ok(BackupTargetSet { location, key: read(key_file)?, user, secret: read(secret_file)?, trust: read(trust_file)? })
-}
-
-async fn add(client: &Client, format: Format, name: String, how: BackupTargetSet) -> Result<(), Failure> {
-    let added = client.ask(AddBackupTarget { name: name.clone(), how }).await?;
-    output::show(format, &added, |added| added.key.clone().unwrap_or_default())?;
-    if added.key.is_some() {
-        eprintln!("This recovery key is shown only once. If the pool is lost, nothing else opens the backups.");
-        eprintln!("Store it outside of the pool. Then: ev backup-key-confirm {name}");
+async fn undelete(client: &Client, id: Option<String>) -> Result<(), Failure> {
+    let mut ids: Vec<String> = id.into_iter().collect();
+    if ids.is_empty() {
+        let deleted = client.ask(ListDeletedBackups {}).await?.into_iter();
+        ids.extend(deleted.filter(|one| one.because != KeptBecause::AppendOnly).map(|one| one.id));
+        eprintln!("Backups to undelete: {}", ids.len());
     }
-    follow(client, format, &Done { notes: added.notes, job: added.job }, TO_THE_END).await
+    // One backup that fails must not cost the others.
+    let mut outcome = Ok(());
+    for id in ids {
+        outcome = outcome.and(client.ask(UndeleteBackup { id }).await.map(|done| print_notes(&done)));
+    }
+    Ok(outcome?)
 }
 
-async fn list_targets(client: &Client, format: Format) -> Result<(), Failure> {
-    let targets = client.ask(ListBackupTargets {}).await?;
-    output::show(format, &targets, |targets| {
-        if targets.is_empty() {
-            return "The pool has no backup target. Add one with ev backup-target-add".to_owned();
+/// The rest of a grace period.
+pub fn time_left(left_s: u64) -> String {
+    match left_s / 3600 {
+        0 => "for less than an hour".to_owned(),
+        hours @ 1..48 => format!("for {hours} h"),
+        hours => format!("for {} days", hours / 24),
+    }
+}
+
+async fn list_deleted(client: &Client, format: Format, vm: Option<String>) -> Result<(), Failure> {
+    let mut backups = client.ask(ListDeletedBackups {}).await?;
+    backups.retain(|backup| vm.as_ref().is_none_or(|vm| *vm == backup.vm || *vm == format!("uuid={}", backup.vm_uuid)));
+    output::show(format, &backups, |backups| {
+        if backups.is_empty() {
+            return "No target keeps such a deleted backup.".to_owned();
         }
-        table(
-            ["TARGET", "LOCATION", "KEY STORED", "CHECKED", "TROUBLE"],
-            targets.iter().map(|one| {
-                [
-                    one.name.clone(),
-                    one.location.clone(),
-                    yes_no(one.is_key_stored),
-                    output::time(one.checked),
-                    or_dash(
-                        one.trouble
-                            .as_deref()
-                            .or(one.is_list_unknown.then_some("not listed yet"))
-                            .or(one.is_away.then_some("away")),
-                    ),
-                ]
-            }),
-        )
+        let row = |one: &DeletedBackupView| {
+            let kept = match one.left_s {
+                None => "until the server removes it".to_owned(),
+                Some(0) => "until the VM has a good backup there".to_owned(),
+                Some(left_s) => time_left(left_s),
+            };
+            let (taken, deleted, damage) =
+                (output::time(one.taken), output::time(one.deleted), or_dash(one.damaged.as_deref()));
+            [
+                format!("{:.8}", one.id),
+                one.vm.clone(),
+                taken,
+                one.target.clone(),
+                deleted,
+                output::word(&one.because),
+                kept,
+                damage,
+            ]
+        };
+        table(["BACKUP", "VM", "TAKEN", "TARGET", "DELETED", "BECAUSE", "KEPT", "DAMAGE"], backups.iter().map(row))
     })
 }
 

@@ -1,53 +1,39 @@
 //! On the pool master: begins the runs of schedules, notes how they ended, and deletes expired copies.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ev_api::ApiError;
 use ev_core::ids::VmId;
-use ev_core::pool::{Author, BackupId, Command, JobKind, SnapshotChange};
+use ev_core::pool::{Author, Command, JobKind, SnapshotChange};
 use ev_core::schedules::{Made, Run, Schedule, ScheduleChange, Step, Work, snapshot_name};
-use tokio::task::{AbortHandle, JoinSet};
 
+use super::expiry::Expiry;
 use crate::app::App;
 use crate::host::clock::unix_ms_now;
 use crate::ops::schedules::{propose, zone};
-use crate::ops::{Call, backups, drill, snapshots};
+use crate::ops::{Call, drill, snapshots};
 use crate::pool::member::Member;
 
 /// Time between two looks at the schedules.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a target has not deleted all expired backups. A change of the schedule ends it.
-const FORGET_PAUSE: Duration = Duration::from_secs(600);
 
 /// Runs until the task is ended.
 pub async fn run(app: Arc<App>, member: Arc<Member>) {
     let call = Call::of_master(app, Arc::clone(&member), Author::Pool);
-    // Each schedule deletes backups in a task of its own, so a target that stalls holds up nothing else.
-    let (mut forgetting, mut tasks) = (BTreeMap::<String, AbortHandle>::new(), JoinSet::new());
+    let mut expiry = Expiry::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        while tasks.try_join_next().is_some() {}
-        forgetting.retain(|_, task| !task.is_finished());
         if !member.is_master() || !member.node.is_up_to_date() {
-            tasks.abort_all();
+            expiry = Expiry::default();
             continue;
         }
         let (state, mut runs) = (call.state(), Vec::new());
         for (name, schedule) in &state.schedules {
             runs.extend(schedule.plan.subjects(&state).into_iter().map(|vm| (schedule.run(vm).due_unix_ms, name, vm)));
-            let backups = thin_out(&call, name).await;
-            if !backups.is_empty() && !forgetting.contains_key(name) {
-                forgetting.insert(name.clone(), tasks.spawn(forget(call.clone(), backups)));
-            }
+            thin_out(&call, name).await;
         }
-        if forgetting.is_empty() {
-            for target in state.backup_targets.keys() {
-                // After a failure, the next look repeats it.
-                let _ = backups::note_deletion(&call, target, None).await;
-            }
-        }
+        expiry.look(&call).await;
         // The run that has waited longest gets the next turn.
         runs.sort_unstable();
         for (_, name, vm) in runs {
@@ -94,33 +80,21 @@ async fn begin(call: &Call, name: &str, schedule: &Schedule, vm: VmId) -> Result
     propose(call, name, ScheduleChange::Begin { vm, was, kind }).await
 }
 
-/// Deletes the expired snapshots of a schedule, and returns its expired backups.
-async fn thin_out(call: &Call, name: &str) -> Vec<BackupId> {
-    let (state, mut backups) = (call.state(), Vec::new());
-    let Some(schedule) = state.schedules.get(name) else { return backups };
+/// Deletes the expired snapshots of a schedule.
+async fn thin_out(call: &Call, name: &str) {
+    let state = call.state();
+    let Some(schedule) = state.schedules.get(name).filter(|one| matches!(one.plan.work, Work::Snapshot { .. })) else {
+        return;
+    };
     let zone = zone(&schedule.plan);
     for vm in schedule.plan.vms(&state) {
         let expired = schedule.expired(vm, &call.state(), &zone);
         for made in expired {
-            match made {
-                Made::Backup(id) => backups.push(id),
-                Made::Snapshot(id) => {
-                    if let Err(error) = call.propose(Command::Snapshot { id, change: SnapshotChange::Delete }).await {
-                        tracing::debug!(snapshot = %id, %error, "could not delete an expired snapshot; will retry");
-                    }
-                }
+            if let Made::Snapshot(id) = made
+                && let Err(error) = call.propose(Command::Snapshot { id, change: SnapshotChange::Delete }).await
+            {
+                tracing::debug!(snapshot = %id, %error, "could not delete an expired snapshot; will retry");
             }
         }
-    }
-    backups
-}
-
-async fn forget(call: Call, ids: Vec<BackupId>) {
-    if let Err(error) = backups::forget(&call, &ids).await {
-        tracing::warn!(%error, "could not delete expired backups; will retry in {} s", FORGET_PAUSE.as_secs());
-    }
-    let end = Instant::now() + FORGET_PAUSE;
-    while Instant::now() < end && ids.iter().any(|id| backups::is_expired(&call.state(), id)) {
-        tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -4,6 +4,7 @@
 //! hosts, whose part is in `here`, and does the other `deeds` itself.
 
 mod deeds;
+pub mod deleted;
 mod description;
 mod driver;
 pub mod here;
@@ -14,7 +15,7 @@ pub mod settings;
 pub mod targets;
 mod tidy;
 
-use ev_api::backup::{BackupDelete, BackupMake, BackupVerify, BackupView};
+use ev_api::backup::{BackupMake, BackupVerify, BackupView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::backup_jobs::{Engine, Success};
@@ -23,10 +24,11 @@ use ev_core::ids::VmId;
 use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Outcome, PoolState, Refusal};
 use futures::future::BoxFuture;
 
+pub use deleted::is_expired;
 use driver::{Driver, End};
 pub use orders::scope_of;
 pub use restore::restore_into;
-pub use tidy::{forget, is_expired, note_deletion};
+pub use tidy::{forget, note_deletion};
 
 use super::{Call, jobs, resolve};
 use crate::errors::refuse;
@@ -62,7 +64,8 @@ fn find<'a>(state: &'a PoolState, text: &str) -> Result<(BackupId, &'a Backup), 
 
 pub fn list(call: &Call) -> Vec<BackupView> {
     let state = call.state();
-    let mut seen: Vec<_> = state.backups.iter().filter(|(_, backup)| call.sees(&state, backup.vm)).collect();
+    let mut seen: Vec<_> =
+        state.backups.iter().filter(|(_, one)| one.deleted.is_none() && call.sees(&state, one.vm)).collect();
     seen.sort_by_key(|(_, backup)| backup.unix_ms);
     let view = |(id, backup): (&BackupId, &Backup)| BackupView {
         id: id.to_string(),
@@ -82,27 +85,10 @@ pub fn list(call: &Call) -> Vec<BackupView> {
 pub async fn begin(call: &Call, vm: &str, how: BackupMake) -> Result<Done, ApiError> {
     let state = call.state();
     let vm = resolve::vm(&state, vm)?.id;
-    let names: Vec<String> = state.backup_targets.keys().cloned().collect();
-    let target = match (how.target, &names[..]) {
-        (Some(target), _) => target.trim().to_owned(),
-        (None, [first, ..]) if state.targets_in_turn(first).len() == names.len() => first.clone(),
-        (None, []) => {
-            return refuse(ErrorCode::Refused, "the pool has no backup target", "add one: ev backup-target-add");
-        }
-        (None, _) => {
-            let hint = format!("name one with --to: {}", names.join(", "));
-            return refuse(ErrorCode::Invalid, "the pool has several backup targets", hint);
-        }
-    };
+    let target = deleted::target_for(call, vm, how.target)?;
     state.check_new_backup(&target).map_err(refused)?;
     let job = jobs::begin(call, vm, JobKind::Backup { target, schedule: None, no_freeze: how.no_freeze }, None).await?;
     Ok(Done { notes: Vec::new(), job })
-}
-
-pub async fn delete(call: &Call, id: &str, BackupDelete { force }: BackupDelete) -> Result<Done, ApiError> {
-    let state = call.state();
-    let (id, backup) = find(&state, id)?;
-    change(call, &backup.target, BackupChange::Begin { work: BackupWork::Delete { id, force } }).await
 }
 
 pub async fn verify(call: &Call, target: &str, BackupVerify { percent }: BackupVerify) -> Result<Done, ApiError> {
@@ -122,6 +108,11 @@ pub fn carry_out<'a>(
     Box::pin(async move {
         let Some(engine) = job.and_then(|job| Engine::of_job(job, vm, kind)) else { return Ok(None) };
         let End { outcome, notes, .. } = Box::pin(Driver::new(call, job, None).run(engine)).await;
+        if let JobKind::Backup { target, .. }
+        | JobKind::BackupWork { target, work: BackupWork::Verify { .. } | BackupWork::Delete { .. } } = kind
+        {
+            targets::note_room_after(call, target, outcome.is_ok()).await;
+        }
         let text = match &outcome {
             Ok(Success::Reverted) => return Ok(None),
             Ok(success) => success.to_string(),

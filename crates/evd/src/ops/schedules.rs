@@ -7,11 +7,11 @@ use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::Scope;
 use ev_core::ids::VmId;
-use ev_core::pool::{Command, PoolState, Refusal, SNAPSHOTS_OF_VM_MAX};
+use ev_core::pool::{Command, GuardChange, Idleness, PoolState, Refusal, SNAPSHOTS_OF_VM_MAX};
 use ev_core::schedules::{Plan, Run, Schedule, ScheduleChange, Work};
 use jiff::tz::TimeZone;
 
-use super::Call;
+use super::{Call, guard};
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::pool::refusals;
@@ -41,6 +41,8 @@ fn view(state: &PoolState, name: &str, schedule: &Schedule) -> ScheduleView {
         }
     }
     troubles.extend(runs.is_empty().then(|| NO_VM.to_owned()));
+    let lost = schedule.idleness(state).filter(|idleness| *idleness != Idleness::NoVm);
+    troubles.extend(lost.map(|idleness| format!("it makes no backups, because {idleness}")));
     if TimeZone::get(&plan.timing.zone).is_err() {
         troubles.push("the pool master does not know the time zone, and uses UTC: upgrade tzdata there".to_owned());
     }
@@ -78,7 +80,7 @@ pub async fn add(call: &Call, name: &str, how: ScheduleSettings) -> Result<Done,
     }
     let plan = settings::plan(&state, None, &how)?;
     let notes = notes(&state, name, &plan);
-    propose(call, name, ScheduleChange::Add { plan }).await?;
+    propose_for_caller(call, name, ScheduleChange::Add { plan }, true).await?;
     Ok(Done { notes, job: None })
 }
 
@@ -90,16 +92,32 @@ pub async fn set(call: &Call, name: &str, how: ScheduleSettings) -> Result<Done,
     let mut notes = notes(&state, name, &plan);
     if plan.keep != old.plan.keep {
         notes.push("after its next run, it deletes the copies that these rules do not keep".to_owned());
+        if matches!(plan.work, Work::Backup { .. }) && plan.keep.has_a_rule_below(old.plan.keep) && guard::is_on(call) {
+            notes.push("its present backups then stay in the target for 7 days: ev backup-list --deleted".to_owned());
+        }
     }
-    propose(call, name, ScheduleChange::Set { plan }).await?;
+    propose_for_caller(call, name, ScheduleChange::Set { plan }, how.target.is_some()).await?;
     Ok(Done { notes, job: None })
 }
 
 pub async fn remove(call: &Call, name: &str) -> Result<Done, ApiError> {
     let work = call.state().schedules.get(name).map(|one| one.plan.work.clone()).filter(|work| *work != Work::Drill);
-    propose(call, name, ScheduleChange::Remove).await?;
+    propose_for_caller(call, name, ScheduleChange::Remove, false).await?;
     let note = work.map(|work| format!("its {work}s stay until you delete them"));
     Ok(Done { notes: note.into_iter().collect(), job: None })
+}
+
+async fn propose_for_caller(
+    call: &Call,
+    name: &str,
+    change: ScheduleChange,
+    names_target: bool,
+) -> Result<(), ApiError> {
+    if !guard::is_on(call) {
+        return propose(call, name, change).await;
+    }
+    let (name, is_proved) = (name.to_owned(), guard::is_proved(call));
+    guard::change(call, GuardChange::Schedule { name, change, is_proved, names_target }).await.map(drop)
 }
 
 pub async fn propose(call: &Call, name: &str, change: ScheduleChange) -> Result<(), ApiError> {

@@ -142,7 +142,7 @@ impl Master {
         self.alerts_of_members(now, state, &mut wanted);
         alerts_of_tokens(state, &mut wanted);
         alerts_of_certificate(state, &mut wanted);
-        for kind in state.backup_alerts() {
+        for kind in state.backup_alerts().into_iter().chain(state.alerts_of_secrets()) {
             wanted.add(state.pool.as_ref().map_or("", |pool| pool.name.as_str()), kind);
         }
         self.alerts_of_receivers(state, &mut wanted);

@@ -4,6 +4,7 @@
 pub use ev_types::keys::{Impostor, KeyHash, KnownMembers, Proof};
 use serde::{Deserialize, Serialize};
 
+use crate::features::FeatureLevel;
 use crate::ids::MemberId;
 use crate::pool::command::Outcome;
 use crate::pool::refusal::Refusal;
@@ -67,6 +68,10 @@ impl PoolState {
             return Err(Refusal::KeysRenewedMeanwhile);
         }
         self.shared_keys = keys;
+        // Members of earlier releases keep no such list.
+        if self.features >= FeatureLevel::SAFE_BACKUPS {
+            self.expose_secrets();
+        }
         // Somebody who has the old keys can pretend to be the pool. Programs and people that believe him have sent him their tokens and passwords.
         self.admin_tokens.clear();
         self.sessions.clear();

@@ -105,7 +105,7 @@ impl PoolState {
                 _ if !before.contains(id) => continue,
                 Some(flaw) => flaw.map(damage_of),
                 None if unreadable > 0 => Some(BACKUP_UNREAD),
-                None if backup.is_leaving => {
+                None if backup.is_leaving || self.may_vanish(id) => {
                     gone.push(id.clone());
                     continue;
                 }

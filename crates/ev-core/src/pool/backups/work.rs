@@ -109,23 +109,6 @@ impl PoolState {
         self.backup_works().find_map(|(number, _, work)| (work.reads()?.0 == id).then_some(number))
     }
 
-    /// Those of `ids` that a schedule may delete in a target now. Each VM's last good backup stays.
-    #[must_use]
-    pub fn spare_backups(&self, target: &str, ids: &[BackupId]) -> Vec<BackupId> {
-        // A deletion moves the data of other backups, which a restore or a drill would take for damage.
-        let is_read = self.running_drill().is_some()
-            || self.backup_works().any(|(_, of, work)| of == target && work.reads().is_some());
-        if is_read || self.backup_targets.get(target).is_none_or(|known| known.damage.is_some()) {
-            return Vec::new();
-        }
-        let last = self.last_good_backups_in(target);
-        let is_spare = |id: &&BackupId| {
-            let backup = self.backups.get(*id).filter(|backup| backup.target == target);
-            backup.and_then(|backup| last.get(&backup.vm)).is_some_and(|(newest, _)| *newest != *id)
-        };
-        ids.iter().filter(is_spare).cloned().collect()
-    }
-
     /// The open job that lists or checks this target.
     #[must_use]
     pub fn job_that_checks(&self, target: &str) -> Option<u64> {

@@ -1,6 +1,7 @@
 //! Says what a person should do about each kind of alert.
 
 use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
+use super::guard_alerts::of_guard;
 use crate::ids::VmId;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
@@ -79,6 +80,7 @@ impl AlertKind {
             Self::BackupsDamaged { name, .. } => format!("{DAMAGE_ACTION}. Then: ev backup-verify {name}"),
             Self::BackupsUnchecked { name, .. } => format!("remove the cause. Then: ev backup-verify {name}"),
             Self::BackupsNotDeleted { .. } => DELETION_ACTION.into(),
+            of_guard!() => self.guard_words().action,
             Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
             Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
             Self::KvmTrialFails { .. } => KVM_ACTION.into(),

@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::alerts::Severity;
 use super::event_kind::{called, named};
+use super::guard_alerts::{Idleness, of_guard};
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
+use crate::pool::access::exposed::SecretKind;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
 use crate::size::DiskSize;
@@ -67,6 +69,32 @@ pub enum AlertKind {
     BackupsUnchecked { name: String, why: String },
     #[display("the backup target {name} will fill up, because its expired backups could not be deleted: {why}")]
     BackupsNotDeleted { name: String, why: String },
+    #[display(
+        "the last good backups of {} in {name} were deleted without a fresh password. The pool keeps them until a person decides",
+        listed(vms)
+    )]
+    LastBackupsDeleted { name: String, vms: Vec<String> },
+    #[display(
+        "the place or the key of the backup target {name} was named without a fresh password. Backups go to {location}{}",
+        former.as_ref().map_or_else(String::new, |former| format!(". Before, they went to {former}"))
+    )]
+    BackupTargetUnconfirmed { name: String, location: String, former: Option<String> },
+    #[display(
+        "the backup target at {location} was removed without a fresh password. The pool keeps its key for at least 7 days, as {name}"
+    )]
+    BackupTargetRemoved { name: String, location: String },
+    #[display("the backup target {name} is on {drive}. Its backups can fill that drive, and are lost with it")]
+    BackupTargetLocal { name: String, drive: String },
+    #[display("the backup target {name} has less than 10 % free, or no room for three more backups of each VM")]
+    BackupTargetLow { name: String },
+    #[display("the new recovery key of the backup target {name} is not confirmed. Keep both keys until it is")]
+    BackupKeyPending { name: String },
+    #[display("the schedule {schedule} makes no backups, because {idleness}")]
+    ScheduleIdle { schedule: String, idleness: Idleness },
+    #[display(
+        "a host that has left the pool, or somebody who has copied the pool's earlier keys, knows {secret} {name}"
+    )]
+    SecretKnown { secret: SecretKind, name: String },
     /// `path` is its number, as in heartbeats.
     #[display("no heartbeat has arrived from this host on {network} for {for_s} s")]
     NetworkSilent { host: HostId, path: u8, network: String, for_s: u64 },
@@ -267,6 +295,7 @@ impl AlertKind {
             | Self::DriveUnhealthy { urgent: true, .. }
             | Self::VmFailing { .. }
             | Self::BackupsDamaged { .. }
+            | Self::LastBackupsDeleted { .. }
             | Self::VmStuck { .. }
             | Self::DrillFailed { .. }
             | Self::HostsLeftBehind { left: Left::Nothing | Left::OlderState, .. }
@@ -322,6 +351,7 @@ impl AlertKind {
             Self::BackupsDamaged { name, .. } => format!("backups-damaged/{name}"),
             Self::BackupsUnchecked { name, .. } => format!("backups-unchecked/{name}"),
             Self::BackupsNotDeleted { name, .. } => format!("backups-not-deleted/{name}"),
+            of_guard!() => self.guard_words().key,
             Self::HostsSilent => "hosts-silent".to_owned(),
             Self::MemberStopped { .. } => "member-stopped".to_owned(),
             Self::NoQuorumServer => "quorum/none".to_owned(),

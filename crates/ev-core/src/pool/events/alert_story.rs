@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::alert_kind::{AlertKind, listed};
 use super::alerts::Alert;
+use super::guard_alerts::of_guard;
 use crate::authority::Power;
 use crate::ids::{HostId, VmId};
 use crate::pool::state::PoolState;
@@ -87,6 +88,7 @@ impl AlertKind {
             Self::BackupsDamaged { .. } => "has damaged backups",
             Self::BackupsUnchecked { .. } => "can't check its backups",
             Self::BackupsNotDeleted { .. } => "can't delete its expired backups",
+            of_guard!() => self.guard_words().predicate,
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",
             Self::DisksOutOfReach { .. } => "can't run",

@@ -7,6 +7,7 @@ use super::alert_kind::AlertKind;
 use super::alerts::Severity;
 use crate::access::Role;
 use crate::features::FeatureLevel;
+use crate::pool::backups::news::BackupNews;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
 use crate::pool::vms::hardware::HardwareNews;
@@ -190,6 +191,11 @@ pub enum EventKind {
     #[display("its disks do not go back to the snapshot. They stay as they were before, on {host}")]
     SnapshotRevertEnded { host: String },
 
+    #[display("{news}")]
+    BackupsChanged { news: BackupNews },
+    #[display("the receiver {name} was removed or changed without a fresh password, so it may miss further alerts")]
+    ReceiverCutOff { name: String },
+
     #[display("job {job} ({what}) has failed: {why}")]
     JobFailed { job: u64, what: String, why: String },
 
@@ -227,10 +233,12 @@ impl EventKind {
             | Self::VmReverted { .. }
             | Self::VmEnded { clean: false }
             | Self::JobFailed { .. }
+            | Self::ReceiverCutOff { .. }
             | Self::SnapshotLost { .. }
             | Self::ReplicaLost { .. }
             | Self::StandbyLost { .. } => Severity::Warning,
             Self::DiskCompared { outcome, .. } if outcome.different_bytes > 0 => Severity::Warning,
+            Self::BackupsChanged { news } => news.severity(),
             Self::AlertBegan { alert } => alert.severity(),
             _ => Severity::Info,
         }

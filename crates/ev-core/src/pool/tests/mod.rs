@@ -11,6 +11,7 @@ mod deleted;
 mod devices;
 mod features;
 mod firmware;
+mod guard;
 mod hand_over;
 mod keys;
 mod labels;

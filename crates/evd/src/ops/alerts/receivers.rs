@@ -9,10 +9,11 @@ use ev_core::notify::concerns;
 use ev_core::pool::{self, Command, PoolState, Receiver, Sealed, Target};
 use ev_notify::{Message, check};
 
-use super::snmp_readers;
+use super::{farewell, snmp_readers};
 use crate::errors::{internal, refuse};
 use crate::ops::Call;
-use crate::pool::receivers::tell;
+use crate::pool::receivers::{opened, tell};
+use crate::pool::secrets::hash;
 
 /// How long a server may take for a test: a person waits for it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,8 +60,9 @@ pub async fn set(call: &Call, name: String, request: ReceiverSet) -> Result<Done
         if matches!(way, pool::Way::WatchUrl(_)) { error.field("url") } else { error }
     })?;
     let notes: Vec<String> = note.map(str::to_owned).into_iter().collect();
+    let old = call.state().receivers.get(&name).cloned();
     let secret = match request.password.filter(|_| needs_secret) {
-        Some(password) => Some(seal(call, &password)?),
+        Some(password) => Some(reseal(call, &password, old.as_ref().and_then(|old| old.to.secret.as_ref()))?),
         None => known_secret(&call.state(), &name, &way).filter(|_| needs_secret),
     };
     if needs_secret && secret.is_none() {
@@ -71,7 +73,10 @@ pub async fn set(call: &Call, name: String, request: ReceiverSet) -> Result<Done
             .field("password"));
     }
     let least = request.least.map_or(pool::Severity::Warning, Into::into);
-    call.propose(Command::ReceiverSet { name, to: Box::new(Target { way, secret, least }) }).await?;
+    call.propose(Command::ReceiverSet { name: name.clone(), to: Box::new(Target { way, secret, least }) }).await?;
+    if let Some(old) = old {
+        farewell::bid(call, &name, old).await;
+    }
     Ok(Done::noting(notes))
 }
 
@@ -79,6 +84,12 @@ pub async fn set(call: &Call, name: String, request: ReceiverSet) -> Result<Done
 pub fn seal(call: &Call, secret: &str) -> Result<Sealed, ApiError> {
     let seal = call.app.papers.seal().map_err(|error| internal("reading the pool's key", &error))?;
     seal.close(secret).ok_or_else(|| internal("sealing a password", &"this machine has no random numbers"))
+}
+
+/// Seals a secret, unless `old` has the same text. A secret that is given again then does not count as replaced.
+pub fn reseal(call: &Call, secret: &str, old: Option<&Sealed>) -> Result<Sealed, ApiError> {
+    let same = old.filter(|old| opened(&call.app, old).is_ok_and(|old| hash(&old) == hash(secret)));
+    same.map_or_else(|| seal(call, secret), |old| Ok(old.clone()))
 }
 
 /// The secret that the receiver has, if nobody else gets it on the new way.
@@ -101,7 +112,11 @@ fn known_secret(state: &PoolState, name: &str, new: &pool::Way) -> Option<Sealed
 }
 
 pub async fn remove(call: &Call, name: String) -> Result<Done, ApiError> {
-    call.propose(Command::ReceiverRemove { name }).await?;
+    let old = call.state().receivers.get(&name).cloned();
+    call.propose(Command::ReceiverRemove { name: name.clone() }).await?;
+    if let Some(old) = old {
+        farewell::bid(call, &name, old).await;
+    }
     Ok(Done::default())
 }
 

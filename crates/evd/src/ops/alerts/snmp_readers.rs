@@ -34,7 +34,8 @@ pub async fn set(call: &Call, name: String, request: SnmpReaderSet) -> Result<Do
         SnmpVersion::V2c => pool::SnmpVersion::V2c,
         SnmpVersion::V3 => pool::SnmpVersion::V3,
     };
-    let reader = SnmpReader { version, secret: receivers::seal(call, &request.password)? };
+    let old = call.state().snmp_readers.get(&name).map(|old| old.secret.clone());
+    let reader = SnmpReader { version, secret: receivers::reseal(call, &request.password, old.as_ref())? };
     call.propose(Command::SnmpReaderSet { name, reader }).await?;
     Ok(Done::default())
 }

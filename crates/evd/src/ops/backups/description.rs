@@ -7,11 +7,11 @@ use ev_core::ids::{SnapshotId, VmId};
 use ev_core::pool::BackupTarget;
 
 use crate::between_hosts::BackedUpVm;
-use crate::ops::{Call, resolve};
+use crate::ops::{Call, guard, resolve};
 use crate::stores::backups::failure;
 
 /// Describes the VM of a snapshot, and returns the snapshot's time. The host that has the files adds their sizes.
-pub fn of(call: &Call, vm: VmId, snapshot: SnapshotId, _target: &BackupTarget) -> Result<(BackedUpVm, u64), ApiError> {
+pub fn of(call: &Call, vm: VmId, snapshot: SnapshotId, target: &BackupTarget) -> Result<(BackedUpVm, u64), ApiError> {
     let state = call.state();
     let (vm, (_, taken)) = (resolve::vm_by_id(&state, vm)?, resolve::snapshot(&state, &snapshot.to_string())?);
     let mut config = taken.config.as_ref().clone();
@@ -28,7 +28,8 @@ pub fn of(call: &Call, vm: VmId, snapshot: SnapshotId, _target: &BackupTarget) -
         networks,
         taken_bytes: 0,
         disk_bytes: Vec::new(),
-        pool: Some(super::settings::save(call)?),
+        // The settings have the pool's secrets, which a token must not be able to send to its own target.
+        pool: (guard::is_on(call) && target.is_confirmed()).then(|| super::settings::save(call)).transpose()?,
     };
     Ok((described, taken.unix_ms))
 }

@@ -109,14 +109,23 @@ impl Worker {
     }
 
     async fn run(&self, work: Work) -> Result<Answer, Failure> {
-        let BackupAccess { location, key, user, secret, trust } = self.access.clone();
+        let BackupAccess { location, key, user, secret, trust, region, proxy, is_virtual_host } = self.access.clone();
         let key = opened(&self.app, &key).map_err(failure)?;
         let secret = secret.map(|secret| opened(&self.app, &secret)).transpose().map_err(failure)?;
         let stall_s = if matches!(work, Work::Open { .. }) { OPEN_STALL_S } else { STALL_S };
         let cache = self.app.config.state_dir.join("backup-cache");
         tokio::fs::create_dir_all(&cache).await.map_err(|error| failure(format!("{}: {error}", cache.display())))?;
-        let target =
-            Target { location, key, user, secret, trust, repository: self.repository.clone(), ..Target::default() };
+        let target = Target {
+            location,
+            key,
+            user,
+            secret,
+            trust,
+            region,
+            proxy,
+            is_virtual_host,
+            repository: self.repository.clone(),
+        };
         let order = Order { target, cache, stall_s, work };
         Box::pin(run(&order, &self.tell, self.app.control_group.as_deref())).await
     }

@@ -2,15 +2,14 @@
 
 use ev_api::ApiError;
 use ev_core::backup_jobs::{Engine, Reason};
-use ev_core::pool::{BackupChange, BackupId, PoolState};
-use ev_core::schedules::Made;
+use ev_core::pool::{BackupChange, BackupId};
+use futures::FutureExt;
 
 use super::change;
 use super::driver::{Driver, error_of};
 use crate::ops::Call;
-use crate::ops::schedules::zone;
 
-/// Deletes those of the backups that their schedule no longer keeps, and that [`PoolState::spare_backups`] allows.
+/// Deletes those of the backups that their schedule no longer keeps, and that `PoolState::spare_backups` allows.
 ///
 /// # Errors
 /// A target has failed.
@@ -38,17 +37,11 @@ pub async fn note_deletion(call: &Call, target: &str, why: Option<String>) -> Re
 }
 
 async fn forget_in(call: &Call, target: &str, ids: &[BackupId]) -> Result<(), ApiError> {
-    let end = Box::pin(Driver::new(call, None, None).run(Engine::expiring(target.to_owned(), ids.to_vec()))).await;
+    let end = Driver::new(call, None, None).run(Engine::expiring(target.to_owned(), ids.to_vec())).boxed().await;
+    super::targets::note_room_after(call, target, end.outcome.is_ok()).await;
     match end.outcome {
         // The backups on that drive are deleted when it is back.
         Ok(_) | Err(Reason::Away(_)) => Ok(()),
         Err(reason) => Err(error_of(&reason)),
     }
-}
-
-#[must_use]
-pub fn is_expired(state: &PoolState, id: &BackupId) -> bool {
-    let Some(backup) = state.backups.get(id) else { return false };
-    let schedule = backup.schedule.as_ref().and_then(|name| state.schedules.get(name));
-    schedule.is_some_and(|one| one.expired(backup.vm, state, &zone(&one.plan)).contains(&Made::Backup(id.clone())))
 }
