@@ -11,6 +11,7 @@
   import { size, when } from "../words/amounts";
   import Ask from "./Ask.svelte";
   import Button from "./Button.svelte";
+  import DeletedBackups from "./DeletedBackups.svelte";
   import Dialog from "./Dialog.svelte";
   import Form from "./Form.svelte";
   import List from "./List.svelte";
@@ -22,6 +23,7 @@
   type What = "new" | "over" | "files" | "delete";
 
   let shown = $state(SHOWN_AT_ONCE);
+  let undeleted = $state(0);
   let total = $state(0);
   let target = $state("");
   let noFreeze = $state(false);
@@ -29,7 +31,7 @@
   let begun = $state<number | null>(null);
   let chosen = $state.raw<{ what: What; backup: Backup } | null>(null);
   const off = $derived(hindrance("administrator"));
-  const version = $derived(changes + shown + backupsVersion(store.jobs));
+  const version = $derived(changes + undeleted + shown + backupsVersion(store.jobs));
   const job = $derived(store.jobs.find((job) => job.number === begun));
 
   const path = ({ id }: Backup) => ({ params: { path: { id } } });
@@ -70,7 +72,7 @@
   });
   const remove = (backup: Backup) => ({
     name: "Delete it",
-    text: `The backup is deleted in ${backup.target}. Nothing can restore it.`,
+    text: `The backup is deleted in ${backup.target}. If you gave your password in the last 15 minutes, nothing can restore it. Otherwise it can be undeleted for 7 days.`,
     command: `ev backup-delete ${short(backup)}`,
     danger: true,
     act: () => ask(api().DELETE("/v1/backups/{id}", path(backup))),
@@ -118,6 +120,7 @@
     </label>
   </Form>
 {/if}
+<DeletedBackups {vm} {version} changed={() => (undeleted += 1)} />
 {#if chosen}
   {@const { what, backup } = chosen}
   {#if what === "over"}
