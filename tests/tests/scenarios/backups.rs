@@ -1,9 +1,11 @@
 //! Backups of running guests, and the ways back from them.
 
 mod database;
+mod places;
 mod restores;
 mod series;
 mod targets;
+mod thief;
 
 use std::path::Path;
 use std::time::Duration;
