@@ -2,10 +2,13 @@
 
 mod page;
 
-use ev_core::drill::Verdict;
+use ev_core::drill::{self, Verdict};
 use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::upgrade::VersionsView;
 
 /// What a drill tests, besides receivers, private links and quorum servers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,7 +41,10 @@ pub struct DrillView {
     /// The number of its job.
     pub number: u64,
     pub ended: Timestamp,
+    /// The result is `passed`.
     pub passed: bool,
+    #[serde(default)]
+    pub result: DrillResult,
     pub summary: String,
     /// Of the report's page.
     pub sha256: String,
@@ -52,11 +58,68 @@ pub struct DrillReport {
     pub by: String,
     pub begun: Timestamp,
     pub ended: Timestamp,
+    /// The result is `passed`.
     pub passed: bool,
+    #[serde(default)]
+    pub result: DrillResult,
     pub summary: String,
+    /// One for each chosen VM. Empty in reports of releases before 0.3.
+    #[serde(default)]
+    pub vms: Vec<DrillVm>,
     pub findings: Vec<DrillFinding>,
+    /// What each member ran at the end of the drill. Empty in reports of releases before 0.3.
+    #[serde(default)]
+    pub versions: Vec<VersionsView>,
     /// What the drill does not prove.
     pub notes: Vec<String>,
+    /// Screens, serial output or answers of receivers are left out, because only administrators may see them.
+    #[serde(default)]
+    pub is_abridged: bool,
+}
+
+/// The result of a whole drill.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum DrillResult {
+    /// Every promise was kept.
+    Passed,
+    /// No promise is broken, but a test was skipped or unproven, or the drill was cancelled.
+    Incomplete,
+    /// A promise is broken.
+    Failed,
+    /// The pool runs another release.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a drill has proved of one VM.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DrillVm {
+    pub uuid: Uuid,
+    pub name: String,
+    /// Absent: the VM was deleted before the first test.
+    pub level: Option<u8>,
+    /// Its backup has booted. At Level 3, its takeover and its return have worked too.
+    pub proved: bool,
+    /// Of the takeover and the return together. Below Level 3 it is `skipped`: a drill restarts no VM.
+    pub takeover: DrillVerdict,
+    /// The reason for that verdict.
+    pub takeover_note: String,
+    /// Absent: the drill has tried no backup.
+    pub backup: Option<DrillBackup>,
+    pub restore: DrillVerdict,
+    pub boot: DrillVerdict,
+    /// The reason for these two verdicts.
+    pub backup_note: String,
+}
+
+/// The backup that a drill has tried.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DrillBackup {
+    pub id: String,
+    pub target: String,
+    pub taken: Timestamp,
 }
 
 /// The test of one promise.
@@ -87,8 +150,35 @@ pub enum DrillVerdict {
 /// A report for printing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrillPage {
-    /// It needs no other file. The audit trail has the SHA-256 of this text in UTF-8.
+    /// It needs no other file. The audit trail has the SHA-256 of this text in UTF-8, unless the report is abridged.
     pub html: String,
+}
+
+impl DrillReport {
+    /// The report for somebody who is no administrator.
+    #[must_use]
+    pub fn abridged(mut self) -> Self {
+        for one in &mut self.findings {
+            self.is_abridged |= one.screen.take().is_some() | one.serial.take().is_some();
+            // The answer of a receiver can name its server and its account.
+            if one.promise.starts_with("receiver ") && matches!(one.verdict, DrillVerdict::Kept | DrillVerdict::Broken)
+            {
+                one.happened = "only administrators see the receiver's answer".to_owned();
+                self.is_abridged = true;
+            }
+        }
+        self
+    }
+}
+
+impl From<drill::DrillResult> for DrillResult {
+    fn from(result: drill::DrillResult) -> Self {
+        match result {
+            drill::DrillResult::Passed => Self::Passed,
+            drill::DrillResult::Incomplete => Self::Incomplete,
+            drill::DrillResult::Failed => Self::Failed,
+        }
+    }
 }
 
 impl From<Verdict> for DrillVerdict {

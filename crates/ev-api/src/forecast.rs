@@ -1,6 +1,7 @@
 //! What would become of each VM if something failed now.
 
 use ev_core::forecast;
+use jiff::Timestamp;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -79,6 +80,47 @@ pub struct OutlookView {
     /// The guest runs, but its clients can't reach it over one of its networks.
     #[serde(default)]
     pub cut_off: bool,
+}
+
+/// Whether a VM could be restored from a backup.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum BackupState {
+    Good,
+    /// It has backups, but each of them is damaged.
+    Damaged,
+    /// No target of the pool has a backup of it.
+    None,
+    /// No good backup is listed, but a target has not been listed yet.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// Whether a drill has proved that a backup of a VM boots.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum BootProof {
+    Proved,
+    /// No drill of this pool has proved it.
+    Never,
+    /// Drills ran before the pool recorded their boots. Their reports have the answer.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+/// What would be left of a VM if all hosts were lost now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RecoveryView {
+    pub vm: Uuid,
+    pub name: String,
+    pub backup_state: BackupState,
+    /// The instant of its last good backup.
+    pub last_backup: Option<Timestamp>,
+    pub boot_proof: BootProof,
+    /// The end of the last drill in which one of its backups has booted.
+    pub last_proven_boot: Option<Timestamp>,
 }
 
 impl From<forecast::Fate> for Fate {

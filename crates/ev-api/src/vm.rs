@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::devices::{DevicesView, Extras, NicModel};
+use crate::forecast::{BackupState, BootProof};
 use crate::hardware::{Presence, RemovedDiskView, SizeView};
 use crate::library::LibraryView;
 use crate::storage::{DiskPlaces, HostPath};
@@ -280,6 +281,13 @@ pub struct VmView {
     /// The instant of its last good backup.
     #[serde(default)]
     pub last_backup: Option<jiff::Timestamp>,
+    #[serde(default)]
+    pub backup_state: BackupState,
+    #[serde(default)]
+    pub boot_proof: BootProof,
+    /// The end of the last drill in which one of its backups has booted.
+    #[serde(default)]
+    pub last_proven_boot: Option<jiff::Timestamp>,
 }
 
 /// How far a running guest is protected at Level 3.

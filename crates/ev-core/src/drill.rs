@@ -1,7 +1,20 @@
 //! Decides what a drill tests, which tests are unsafe now, and what their results prove (ADR 81).
 
+mod actions;
+mod backup;
+mod engine;
+mod happened;
+mod paths;
+mod result;
+mod switch;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use actions::{Action, Answer, Ending, Facts, Guest, OwnHost};
+use derive_more::Display;
+pub use engine::Drill;
+pub use happened::{Fault, Happened, Skip};
+pub use result::{ChosenVm, DrillResult, Findings, TestedBackup, read_summary, summary};
 use serde::{Deserialize, Serialize};
 
 use crate::authority::Power;
@@ -115,7 +128,10 @@ pub fn limits(state: &PoolState, promises: &[Promise]) -> Vec<String> {
          pool), and an election if the pool master has died. Clients can wait longer than the guest was paused.",
         state.settings.detection_ms
     );
+    let restarts = |vm: &Vm| matches!(vm.level, Level::Restart | Level::Component);
+    let has_restarts = promises.iter().filter_map(|one| state.vms.get(&one.vm()?)).any(restarts);
     let notes = [
+        (has_restarts, "A drill does not test the restart of a VM at Level 1 or 2 on its other host."),
         (has(|one| matches!(one, Promise::Takeover(_))), death.as_str()),
         (has(|one| matches!(one, Promise::Boot(_))), "A drill does not test the applications in a restored guest."),
         (!has(|one| matches!(one, Promise::Takeover(_))), "No chosen VM is at Level 3, so no takeover is tested."),
@@ -129,40 +145,44 @@ pub fn limits(state: &PoolState, promises: &[Promise]) -> Vec<String> {
 /// Includes damaged backups: an older good one must not hide the damage.
 #[must_use]
 pub fn newest_backup(state: &PoolState, vm: VmId) -> Option<(&BackupId, &Backup)> {
-    state.newest_backup(|backup| backup.vm == vm)
+    state.newest_backup(|backup| backup.vm == vm && !backup.is_leaving)
 }
 
 /// The feature levels that a VM's Availability Managers have reported lately.
 pub type Managers = BTreeMap<HostId, FeatureLevel>;
 
-/// Why a promise is not tested now.
+/// Why a promise is not tested now, in words.
 #[must_use]
 pub fn obstacle(state: &PoolState, promise: &Promise, managers: &Managers) -> Option<String> {
+    skip(state, promise, managers).map(|why| why.to_string())
+}
+
+fn skip(state: &PoolState, promise: &Promise, managers: &Managers) -> Option<Skip> {
     if matches!(promise, Promise::Quorum(_) | Promise::Receiver(_)) {
         return None;
     }
     if state.running_upgrade().is_some() {
-        return Some("the pool is being upgraded".to_owned());
+        return Some(Skip::Upgrade);
     }
     if let Some(host) = state.maintenance.keys().next() {
-        return Some(format!("{} is in maintenance", state.member_name(*host)));
+        return Some(Skip::Maintenance { host: state.member_name(*host) });
     }
-    let Some(vm) = state.vms.get(&promise.vm()?) else { return Some("the VM was deleted".to_owned()) };
+    let Some(vm) = state.vms.get(&promise.vm()?) else { return Some(Skip::VmDeleted) };
     if matches!(promise, Promise::Restore(_) | Promise::Boot(_)) {
-        return newest_backup(state, vm.id).is_none().then(|| "the VM has no backup".to_owned());
+        let why = if state.are_backups_known() { Skip::NoBackup } else { Skip::BackupsUnknown };
+        return newest_backup(state, vm.id).is_none().then_some(why);
     }
     if vm.level != Level::System || vm.authority.power == Power::Off || vm.desired != Desired::Running {
-        return Some("the VM is off, is shutting down, or has left Level 3".to_owned());
+        return Some(Skip::NotAtLevel3);
     }
     if let Some((job, _)) = state.move_job(vm.id).or_else(|| state.device_job(vm.id)) {
-        return Some(format!("job {job} is changing the VM"));
+        return Some(Skip::Busy { job });
     }
     if let Some((host, _)) = managers.iter().find(|(_, level)| **level < FeatureLevel::CLOSED_SESSIONS) {
-        let host = state.member_name(*host);
-        return Some(format!("its Availability Manager on {host} is too old for a safe takeover: ev pool-upgrade"));
+        return Some(Skip::OldManager { host: state.member_name(*host) });
     }
     let newer = vm.hosts.iter().find(|host| one_way_note(state, vm, **host).is_some())?;
-    Some(format!("{} has a newer QEMU, so the guest could not return: ev pool-upgrade", state.member_name(*newer)))
+    Some(Skip::NewerQemu { host: state.member_name(*newer) })
 }
 
 /// The host that holds the guest's memory and disks, once no move is left.
@@ -180,7 +200,7 @@ pub fn hand_over(state: &PoolState, vm: &Vm, managers: &Managers) -> Option<(Hos
     let command = crate::moves::switch(state, vm, to);
     let is_safe = matches!(command, Command::VmMove { .. })
         && vm.hosts.iter().all(|host| managers.contains_key(host))
-        && obstacle(state, &Promise::Takeover(vm.id), managers).is_none();
+        && skip(state, &Promise::Takeover(vm.id), managers).is_none();
     is_safe.then_some((to, command))
 }
 
@@ -200,50 +220,56 @@ pub struct BootSigns<'a> {
     pub read_bytes: Option<u64>,
 }
 
+/// The sign by which a test guest is judged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+pub enum BootSign {
+    #[display("the guest had stopped or restarted")]
+    Stopped,
+    #[display("the guest reported a kernel panic")]
+    Panic,
+    #[display("the guest had loaded no system from its first disk")]
+    NoSystem,
+    #[display("the agent in the guest answered")]
+    Agent,
+    #[display("the serial line showed a login prompt")]
+    Login,
+    #[display(
+        "the guest was running, but no agent or login prompt proved a boot. Look at its screen and serial output"
+    )]
+    OnlyRunning,
+}
+
+impl BootSign {
+    #[must_use]
+    pub fn verdict(self) -> Verdict {
+        match self {
+            Self::Stopped | Self::Panic | Self::NoSystem => Verdict::Broken,
+            Self::Agent | Self::Login => Verdict::Kept,
+            Self::OnlyRunning => Verdict::Unproven,
+        }
+    }
+}
+
 impl BootSigns<'_> {
     /// The verdict, if more time would not change it.
     #[must_use]
-    pub fn early_verdict(&self) -> Option<(Verdict, &'static str)> {
-        if self.has_stopped {
-            Some((Verdict::Broken, "the guest had stopped or restarted"))
-        } else if self.serial.contains("Kernel panic - ") {
-            Some((Verdict::Broken, "the guest reported a kernel panic"))
-        } else if self.agent_answers {
-            Some((Verdict::Kept, "the agent in the guest answered"))
-        } else {
-            self.serial.contains(" login: ").then_some((Verdict::Kept, "the serial line showed a login prompt"))
-        }
+    pub fn early_verdict(&self) -> Option<(Verdict, BootSign)> {
+        let signs = [
+            (self.has_stopped, BootSign::Stopped),
+            (self.serial.contains("Kernel panic - "), BootSign::Panic),
+            (self.agent_answers, BootSign::Agent),
+            (self.serial.contains(" login: "), BootSign::Login),
+        ];
+        signs.into_iter().find(|(is_seen, _)| *is_seen).map(|(_, sign)| (sign.verdict(), sign))
     }
 
     /// The verdict when the time is over.
     #[must_use]
-    pub fn verdict(&self) -> (Verdict, &'static str) {
-        self.early_verdict().unwrap_or(match self.read_bytes {
-            Some(..SYSTEM_BYTES_MIN) => (Verdict::Broken, "the guest had loaded no system from its first disk"),
-            _ => (
-                Verdict::Unproven,
-                "the guest was running, but no agent or login prompt proved a boot. Look at its screen and serial output",
-            ),
-        })
+    pub fn verdict(&self) -> (Verdict, BootSign) {
+        let has_read_nothing = self.read_bytes.is_some_and(|bytes| bytes < SYSTEM_BYTES_MIN);
+        let sign = if has_read_nothing { BootSign::NoSystem } else { BootSign::OnlyRunning };
+        self.early_verdict().unwrap_or((sign.verdict(), sign))
     }
-}
-
-/// Whether a drill has passed, and its result in one line. A drill that has proved nothing has not passed.
-#[must_use]
-pub fn summary(verdicts: &[(Promise, Verdict)], is_complete: bool) -> (bool, String) {
-    let count = |wanted: Verdict| verdicts.iter().filter(|(_, verdict)| *verdict == wanted).count();
-    let (passed, head) = match (count(Verdict::Broken), count(Verdict::Kept)) {
-        (1.., _) => (false, "failed"),
-        _ if !is_complete => (false, "cancelled"),
-        (_, 0) => (false, "nothing tested"),
-        _ => (true, "passed"),
-    };
-    let mut parts = vec![format!("{head}: {} of {} promises kept", count(Verdict::Kept), verdicts.len())];
-    for (verdict, word) in [(Verdict::Broken, "broken"), (Verdict::Unproven, "unproven"), (Verdict::Skipped, "skipped")]
-    {
-        parts.extend((count(verdict) > 0).then(|| format!("{} {word}", count(verdict))));
-    }
-    (passed, parts.join(", "))
 }
 
 #[cfg(test)]

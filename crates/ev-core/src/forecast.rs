@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::authority::Power;
 use crate::availability::master::Path;
-use crate::ids::{HostId, MemberId, NetworkId};
+use crate::ids::{HostId, MemberId, NetworkId, VmId};
 use crate::pool::{AlertKind, MemberKind, PoolState};
 use crate::troubles::PathFault;
 use crate::vm::{Desired, Level, Vm};
@@ -296,6 +296,41 @@ fn paths(now: Now<'_>, failure: Option<Failure>, member: MemberId) -> BTreeSet<P
         !is_cut && carries && !now.state.alerts.contains_key(&silent(*path).key())
     };
     all.filter(works).collect()
+}
+
+/// The backup from which a VM could be restored if all hosts were lost now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LastBackup {
+    Good {
+        unix_ms: u64,
+    },
+    /// The VM has backups, but each of them is damaged.
+    Damaged,
+    None,
+    /// No good backup is listed, but a target has not been listed yet.
+    Unknown,
+}
+
+/// When a drill last proved that a backup of a VM boots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProvenBoot {
+    At {
+        unix_ms: u64,
+    },
+    /// No drill of this pool has proved it.
+    Never,
+    /// Drills ran before the pool recorded their boots.
+    Unknown,
+}
+
+#[must_use]
+pub fn last_backup(state: &PoolState, vm: VmId) -> LastBackup {
+    match state.last_good_backup(vm) {
+        Some((_, backup)) => LastBackup::Good { unix_ms: backup.unix_ms },
+        None if !state.are_backups_known() => LastBackup::Unknown,
+        None if crate::drill::newest_backup(state, vm).is_some() => LastBackup::Damaged,
+        None => LastBackup::None,
+    }
 }
 
 #[cfg(test)]

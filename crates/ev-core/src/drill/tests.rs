@@ -3,6 +3,7 @@
 use proptest::prelude::*;
 
 use super::*;
+use crate::forecast::{LastBackup, ProvenBoot, last_backup};
 use crate::pool::fixtures::{H1, H2, add_backup, memory_held, protect, upgraded, vm_id};
 use crate::pool::{DRILLS_MAX, DrillChange, DrillRecord, Outcome, Refusal};
 
@@ -96,4 +97,57 @@ fn only_an_agent_or_a_login_prompt_proves_a_boot() {
     ] {
         assert_eq!(signs.verdict().0, verdict, "{signs:?}");
     }
+}
+
+#[test]
+fn only_a_drill_that_has_kept_every_promise_passes() {
+    let of = |boot, has_run_to_end| {
+        let verdicts = [(Promise::Quorum(H1), Verdict::Kept), (Promise::Boot(vm_id(1)), boot)];
+        let (is_done, line) = summary(&verdicts, has_run_to_end);
+        (is_done, read_summary(&line).0, line.split(':').next().unwrap().to_owned())
+    };
+    assert_eq!(of(Verdict::Kept, true), (true, DrillResult::Passed, "passed".to_owned()));
+    assert_eq!(of(Verdict::Skipped, true), (true, DrillResult::Incomplete, "incomplete".to_owned()));
+    assert_eq!(of(Verdict::Unproven, true), (true, DrillResult::Incomplete, "incomplete".to_owned()));
+    assert_eq!(of(Verdict::Kept, false), (false, DrillResult::Incomplete, "cancelled".to_owned()));
+    assert_eq!(of(Verdict::Broken, false), (false, DrillResult::Failed, "failed".to_owned()));
+}
+
+#[test]
+fn a_drill_that_an_earlier_release_called_passed_is_incomplete_if_it_skipped_a_test() {
+    let read = read_summary("passed: 4 of 6 promises kept, 2 skipped");
+    assert_eq!(read, (DrillResult::Incomplete, "incomplete: 4 of 6 promises kept, 2 skipped".to_owned()));
+    assert_eq!(read_summary("passed: 6 of 6 promises kept").0, DrillResult::Passed);
+}
+
+#[test]
+fn a_proven_boot_outlasts_later_drills_and_their_records() {
+    let (mut state, boot) = (upgraded(memory_held()), |verdict| vec![(Promise::Boot(vm_id(1)), verdict)]);
+    assert_eq!(state.last_proven_boot(vm_id(1)), ProvenBoot::Never);
+    run_drill(&mut state, boot(Verdict::Unproven));
+    assert_eq!(state.last_proven_boot(vm_id(1)), ProvenBoot::Never);
+    run_drill(&mut state, boot(Verdict::Kept));
+    (0..=DRILLS_MAX).for_each(|_| run_drill(&mut state, boot(Verdict::Skipped)));
+    assert_eq!(state.last_proven_boot(vm_id(1)), ProvenBoot::At { unix_ms: 1_000 });
+}
+
+#[test]
+fn boots_are_unknown_after_drills_at_a_lower_feature_level() {
+    let mut state = memory_held();
+    state.features = FeatureLevel::DRILLS;
+    run_drill(&mut state, vec![(Promise::Boot(vm_id(1)), Verdict::Kept)]);
+    assert_eq!(state.last_proven_boot(vm_id(1)), ProvenBoot::Unknown);
+    let mut state = upgraded(state);
+    run_drill(&mut state, Vec::new());
+    assert_eq!(state.last_proven_boot(vm_id(1)), ProvenBoot::Unknown);
+}
+
+#[test]
+fn a_damaged_backup_does_not_help_when_all_hosts_are_lost() {
+    let mut state = upgraded(memory_held());
+    assert_eq!(last_backup(&state, vm_id(1)), LastBackup::None);
+    let only = add_backup(&mut state, 1, "nas", 2_000, None);
+    assert_eq!(last_backup(&state, vm_id(1)), LastBackup::Good { unix_ms: 2_000 });
+    state.backups.get_mut(&only).unwrap().damaged = Some("a part is missing".to_owned());
+    assert_eq!(last_backup(&state, vm_id(1)), LastBackup::Damaged);
 }

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{AlertKind, Author, EventKind, JobEnd, JobKind, Outcome, PoolState, Refusal};
 use crate::drill::{Promise, Verdict, promises};
+use crate::features::FeatureLevel;
+use crate::forecast::ProvenBoot;
 use crate::ids::{HostId, VmId};
 
 /// Most reports that are kept: more than a year of weekly drills. The oldest makes room for one more.
@@ -20,6 +22,18 @@ pub struct Drills {
     pub records: BTreeMap<u64, DrillRecord>,
     /// Promises that failed their last test.
     broken: BTreeSet<Promise>,
+    /// `None`: no drill has ended since the pool reached [`FeatureLevel::SAFE_BACKUPS`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    boots: Option<Boots>,
+}
+
+/// The boots of backups that drills have proved.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct Boots {
+    /// When the last such drill of each VM ended.
+    last_unix_ms: BTreeMap<VmId, u64>,
+    /// False if drills ran at a lower feature level. Only their reports say what they have proved.
+    has_all_drills: bool,
 }
 
 /// How far a drill is.
@@ -37,6 +51,7 @@ pub struct DrillProgress {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DrillRecord {
     pub unix_ms: u64,
+    /// Its job is done, which an incomplete drill can be too. [`crate::drill::read_summary`] gives the result.
     pub passed: bool,
     pub summary: String,
     pub page_sha256: String,
@@ -76,6 +91,33 @@ impl PoolState {
         promises(self, &vms).into_iter().filter(|promise| broken.contains(promise)).collect()
     }
 
+    /// When a drill last proved that a backup of the VM boots.
+    #[must_use]
+    pub fn last_proven_boot(&self, vm: VmId) -> ProvenBoot {
+        let boots = self.drills.boots.as_ref();
+        let is_known = boots.map_or(self.drills.records.is_empty(), |boots| boots.has_all_drills);
+        match boots.and_then(|boots| boots.last_unix_ms.get(&vm)) {
+            Some(unix_ms) => ProvenBoot::At { unix_ms: *unix_ms },
+            None if is_known => ProvenBoot::Never,
+            None => ProvenBoot::Unknown,
+        }
+    }
+
+    /// Members of lower feature levels keep no boots, and all members must come to the same state.
+    fn note_boots(&mut self, unix_ms: u64, verdicts: &[(Promise, Verdict)]) {
+        if self.features_at(unix_ms) < FeatureLevel::SAFE_BACKUPS {
+            return;
+        }
+        let has_all_drills = self.drills.records.is_empty();
+        let boots = self.drills.boots.get_or_insert(Boots { last_unix_ms: BTreeMap::new(), has_all_drills });
+        for (promise, verdict) in verdicts {
+            if let (Promise::Boot(vm), Verdict::Kept) = (promise, verdict) {
+                boots.last_unix_ms.insert(*vm, unix_ms);
+            }
+        }
+        boots.last_unix_ms.retain(|vm, _| self.vms.contains_key(vm) || self.deleted.contains_key(vm));
+    }
+
     fn drill_mut(&mut self, job: u64) -> Result<&mut DrillProgress, Refusal> {
         let is_open = self.running_drill().is_some_and(|drill| drill.job == job);
         self.drills.progress.as_mut().filter(|_| is_open).ok_or(Refusal::JobIsOver(job))
@@ -106,6 +148,7 @@ impl PoolState {
             DrillChange::Cancel { job } => self.drill_mut(job)?.is_cancelled = true,
             DrillChange::End { job, record, verdicts } => {
                 self.drill_mut(job)?;
+                self.note_boots(unix_ms, &verdicts);
                 self.drills.broken = self.broken_promises();
                 for (promise, verdict) in verdicts {
                     if verdict == Verdict::Broken {

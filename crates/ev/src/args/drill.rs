@@ -14,7 +14,8 @@ pub enum DrillCommand {
   ev drill db01 label=shop
 
 It first shows its plan, and asks. Each chosen VM at Level 3 continues on its standby, and returns.
-The newest backup of each chosen VM boots without a network. The command fails if a promise is broken."
+The newest backup of each chosen VM boots without a network. The command fails if a promise is broken.
+A drill that has skipped a test or has not proved a boot is incomplete. With --strict, the command then fails too."
     )]
     Run(DrillArgs),
     /// List the reports of drills
@@ -44,6 +45,9 @@ pub struct DrillArgs {
     /// Longest time for the boot of each backup [default: 120]
     #[arg(long, value_name = "SECONDS")]
     pub boot_seconds: Option<u64>,
+    /// Also fail if the drill is incomplete
+    #[arg(long, conflicts_with_all = ["plan", "cancel", "no_wait"])]
+    pub strict: bool,
     /// Do not ask for confirmation
     #[arg(long)]
     pub yes: bool,

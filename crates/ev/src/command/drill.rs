@@ -33,7 +33,7 @@ pub async fn run(client: &Client, format: Format, command: DrillCommand) -> Resu
             let number =
                 number.or(newest).ok_or_else(|| Failure::local("there is no report yet").hint("run ev drill"))?;
             match page {
-                Some(path) => save(&path, &client.ask(ShowDrillPage { drill: number.to_string() }).await?.html),
+                Some(path) => save(client, number, &path).await,
                 None => show(client, format, number).await,
             }
         }
@@ -68,26 +68,39 @@ async fn drill(client: &Client, format: Format, args: DrillArgs) -> Result<(), F
         last = job.message;
     };
     let job = job::watch(client, number, FOLLOW, step).await?;
-    if client.ask(ListDrills {}).await?.iter().any(|drill| drill.number == number) {
+    let listed = client.ask(ListDrills {}).await?.into_iter().find(|drill| drill.number == number);
+    if listed.is_some() {
         show(client, format, number).await?;
     }
-    job::outcome(&job)
+    job::outcome(&job)?;
+    if args.strict && !listed.is_some_and(|drill| drill.passed) {
+        return Err(Failure::local(format!("drill {number} has not passed: {}", job.message)));
+    }
+    Ok(())
 }
 
 async fn show(client: &Client, format: Format, number: u64) -> Result<(), Failure> {
     let text = |report: &DrillReport| {
-        format!("{}\n\nWith screens, for printing: ev drill-show {number} --page drill-{number}.html", report.text())
+        let what = if report.is_abridged { "For printing" } else { "With screens, for printing" };
+        format!("{}\n\n{what}: ev drill-show {number} --page drill-{number}.html", report.text())
     };
     output::show(format, &client.ask(ShowDrill { drill: number.to_string() }).await?, text)
 }
 
-fn save(path: &Path, html: &str) -> Result<(), Failure> {
+async fn save(client: &Client, number: u64, path: &Path) -> Result<(), Failure> {
+    let html = client.ask(ShowDrillPage { drill: number.to_string() }).await?.html;
+    let report = client.ask(ShowDrill { drill: number.to_string() }).await;
     let file = File::options().write(true).create_new(true).mode(0o600).open(path);
     file.and_then(|mut file| file.write_all(html.as_bytes())).map_err(|error| {
         Failure::local(format!("cannot write {}: {error}", path.display()))
             .hint("name a new file in a folder that exists")
     })?;
-    eprintln!("Saved {}. ev audit-list has its SHA-256.", path.display());
+    let note = if report.is_ok_and(|report| report.is_abridged) {
+        "It lacks the parts that only administrators may see, so its SHA-256 is not in the audit trail"
+    } else {
+        "ev audit-list has its SHA-256"
+    };
+    eprintln!("Saved {}. {note}.", path.display());
     Ok(())
 }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use ev_api::ErrorCode;
 use ev_api::client::{Client, ClientError};
 use ev_api::devices::{DevicesChange, Extras, NicModel};
+use ev_api::forecast::BackupState;
 use ev_api::hardware::VmChange;
 use ev_api::library::{LibraryUpload, LibraryView};
 use ev_api::routes::{
@@ -155,12 +156,21 @@ pub async fn list(client: &Client, format: Format) -> Result<(), Failure> {
                     format!("{} MiB", vm.memory_mib),
                     or_dash(vm.inside.addresses.first().map(ToString::to_string).as_deref()),
                     labels(vm),
-                    or_dash(vm.last_backup.map(super::backup::age).as_deref()),
+                    last_backup(vm),
                     vm.uuid.to_string(),
                 ]
             }),
         )
     })
+}
+
+fn last_backup(vm: &VmView) -> String {
+    match (vm.last_backup, vm.backup_state) {
+        (Some(time), _) => super::backup::age(time),
+        (None, BackupState::None) => "no backup".to_owned(),
+        (None, BackupState::Damaged) => "damaged".to_owned(),
+        (None, BackupState::Good | BackupState::Unknown) => "unknown".to_owned(),
+    }
 }
 
 pub fn labels(vm: &VmView) -> String {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use ev_api::client::Client;
 use ev_api::host::HostView;
-use ev_api::routes::{ListReceivers, ListUsers, ShowPool, ShowVersion};
+use ev_api::routes::{ListBackupTargets, ListReceivers, ListUsers, ShowPool, ShowVersion};
 use ev_api::user::UserInvited;
 use ev_setup::interfaces::{Interface, Kind};
 use serde::Serialize;
@@ -26,6 +26,7 @@ pub struct Summary {
     pub host_token: Option<String>,
     pub invitation: Option<UserInvited>,
     missing: Vec<String>,
+    has_backup_target: bool,
 }
 
 impl Summary {
@@ -60,6 +61,7 @@ impl Summary {
         if patiently(|| client.ask(ListReceivers {})).await?.is_empty() {
             self.missing.push("A receiver of alerts. Run: ev notify-add mail ADDRESS --smtp SERVER".to_owned());
         }
+        self.has_backup_target = !patiently(|| client.ask(ListBackupTargets {})).await?.is_empty();
         self.pool = pool.name;
         Ok(())
     }
@@ -74,6 +76,11 @@ impl Summary {
             lines.push("\nStill missing:".to_owned());
         }
         lines.extend(self.missing.iter().map(|text| format!("  - {}", text.replace('\n', "\n    "))));
+        if !self.has_backup_target {
+            let text = "\nThe pool has no backup target. Only backups outlast a fire or the loss of all hosts.\n\
+                        Before you rely on the pool, run: ev backup-target-add NAME LOCATION";
+            lines.push(text.to_owned());
+        }
         lines.join("\n")
     }
 }

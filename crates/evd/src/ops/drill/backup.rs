@@ -1,38 +1,67 @@
 //! Restores the newest backup of a VM on this host, boots it, and removes it again.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ev_core::drill::{self, BootSigns, MARGIN_MIB};
+use ev_api::{ApiError, ErrorCode};
+use ev_core::drill::{Answer, BootSigns};
 use ev_core::ids::VmId;
-use ev_core::schedules::is_low_on_space;
+use ev_core::pool::BackupId;
 use ev_core::vm::{Boot, Level, Vm};
 use ev_storage::durable::remove_all;
 use ev_vm::throwaway::{self, Seen};
 use ev_vm::{BootSource, GuestPaths, GuestSpec, control_group};
-use tokio::sync::{Mutex, MutexGuard};
+use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use tokio::task::spawn_blocking;
 
-use super::{CANCELLED, Found, is_cancelled, until};
-use crate::host::clock::timestamp;
-use crate::host::facts::available_mib;
 use crate::ops::{Call, backups};
 
 /// The report has the end of the serial output up to this length.
 const SERIAL_CHARACTERS_MAX: usize = 2_000;
+/// Most bytes of screens and serial output in a report, which must fit into one answer. Later guests get none.
+const EVIDENCE_BYTES_MAX: usize = 5 << 20;
 
 /// Held while a drill uses its folders. At all other times, their content is left over.
 static FOLDERS: Mutex<()> = Mutex::const_new(());
 
-/// A backup whose disks are in the drill's folder.
-pub(super) struct Restored {
-    /// With the hardware that the backup has.
-    vm: Box<Vm>,
-    _folders: MutexGuard<'static, ()>,
+/// The folders of one drill, and what its test guests have shown.
+#[derive(Default)]
+pub(super) struct TestBed {
+    folders: OnceCell<MutexGuard<'static, ()>>,
+    /// The VM whose disks are in the folder, with the hardware that its backup has.
+    restored: Mutex<Option<Box<Vm>>>,
+    evidence: Mutex<BTreeMap<VmId, Evidence>>,
+}
+
+/// What a person can judge a test guest by.
+#[derive(Default)]
+pub(super) struct Evidence {
+    /// PNG in Base64.
+    pub screen: Option<String>,
+    pub serial: Option<String>,
+    /// A part is left out, because the report has no room for it.
+    pub is_cut: bool,
+}
+
+impl Evidence {
+    fn of(seen: &Seen, mut left_bytes: usize) -> Self {
+        let mut is_cut = false;
+        let parts = [printable_end(&seen.serial), seen.screen.as_ref().map(|png| STANDARD.encode(png))];
+        let [serial, screen] = parts.map(|mut part| {
+            is_cut |= part.take_if(|text| text.len() > left_bytes).is_some();
+            left_bytes -= part.as_ref().map_or(0, String::len);
+            part
+        });
+        Self { screen, serial, is_cut }
+    }
+
+    fn bytes(&self) -> usize {
+        self.screen.iter().chain(&self.serial).map(String::len).sum()
+    }
 }
 
 /// The folders for the disks and for the sockets.
@@ -49,9 +78,9 @@ async fn clear(call: &Call) -> io::Result<()> {
     spawn_blocking(move || folders.iter().try_for_each(|folder| remove_all(folder))).await?
 }
 
-/// Removes the files of a test that is over, or that a crash has interrupted.
+/// Removes the files that a drill has left behind, for example by a crash.
 pub async fn remove_leftovers(call: &Call) {
-    let _folders = FOLDERS.lock().await;
+    let Ok(_folders) = FOLDERS.try_lock() else { return };
     if let Err(error) = clear(call).await {
         tracing::debug!(%error, "could not remove the files of a drill; will retry");
     }
@@ -65,36 +94,6 @@ async fn prepare(call: &Call) -> io::Result<()> {
         folders.iter().try_for_each(std::fs::create_dir_all)
     };
     spawn_blocking(create).await?
-}
-
-/// A drill gives its room up at twice the reserve, because below the reserve the pool deletes old snapshots and deleted VMs.
-fn why_stop(call: &Call) -> Option<String> {
-    if is_low_on_space(&call.state(), call.member.host) {
-        return Some(format!("the storage of {} is nearly full", call.app.config.name));
-    }
-    is_cancelled(call).then(|| CANCELLED.to_owned())
-}
-
-pub(super) async fn restore(call: &Call, vm: VmId) -> Result<(Restored, String), Found> {
-    let (state, held) = (call.state(), FOLDERS.lock().await);
-    let (Some(vm), Some((id, backup))) = (state.vms.get(&vm), drill::newest_backup(&state, vm)) else {
-        return Err(Found::skipped("the VM has no backup"));
-    };
-    let host = &call.app.config.name;
-    prepare(call)
-        .await
-        .map_err(|error| Found::broken(format!("{host} could not make a folder for the disks: {error}")))?;
-    let time = timestamp(backup.unix_ms).strftime("%Y-%m-%d %H:%M UTC").to_string();
-    let which = format!("the backup of {time} from {}", backup.target);
-    let ([disks, _], start) = (folders(call), Instant::now());
-    let config = tokio::select! {
-        config = Box::pin(backups::restore_into(call, id, &disks)) => config,
-        why = until(|| why_stop(call)) => return Err(Found::skipped(why)),
-    };
-    let config =
-        config.map_err(|error| Found::broken(format!("{host} could not restore {which}: {}", error.message)))?;
-    let vm = Box::new(Vm { config, level: Level::Unprotected, ..vm.clone() });
-    Ok((Restored { vm, _folders: held }, format!("{host} restored {which} in {:.1} s", start.elapsed().as_secs_f64())))
 }
 
 fn spec(call: &Call, vm: &Vm) -> GuestSpec {
@@ -114,37 +113,47 @@ fn signs(seen: &Seen, needs_disk: bool) -> BootSigns<'_> {
     BootSigns { agent_answers: seen.agent_answers, has_stopped: seen.has_stopped, serial: &seen.serial, read_bytes }
 }
 
-pub(super) async fn boot(call: &Call, restored: &Restored, boot_s: u64) -> Found {
-    let (app, host, vm) = (&call.app, call.member.host, &restored.vm);
-    let guest_mib = u64::from(vm.config.memory_mib);
-    // Real VMs come first, also those that start during the test.
-    let must_stop = |free_mib_min: u64| {
-        let is_spare = drill::spare_mib(&call.state(), host, app.machine.memory_mib) >= guest_mib;
-        if !is_spare || available_mib().is_some_and(|mib| mib < free_mib_min) {
-            Some(format!("{} can't spare {guest_mib} MiB of memory beside its VMs", app.config.name))
-        } else {
-            why_stop(call)
-        }
-    };
-    if let Some(why) = must_stop(guest_mib + MARGIN_MIB) {
-        return Found::skipped(why);
+fn failed(message: String) -> ApiError {
+    ApiError::new(ErrorCode::Refused, message)
+}
+
+impl TestBed {
+    pub(super) async fn restore(&self, call: &Call, vm: VmId, id: &BackupId) -> Result<Answer, ApiError> {
+        let vm = call.state().vms.get(&vm).cloned().map(Box::new);
+        let mut vm = vm.ok_or_else(|| failed("the VM was deleted".to_owned()))?;
+        self.folders.get_or_init(|| FOLDERS.lock()).await;
+        prepare(call).await.map_err(|error| failed(format!("could not make a folder for the disks: {error}")))?;
+        let [disks, _] = folders(call);
+        vm.config = Box::pin(backups::restore_into(call, id, &disks)).await?;
+        vm.level = Level::Unprotected;
+        let guest_mib = u64::from(vm.config.memory_mib);
+        *self.restored.lock().await = Some(vm);
+        Ok(Answer::Restored { guest_mib })
     }
-    let accelerator = match app.qemu_facts().await {
-        Ok((_, accelerator)) => accelerator,
-        Err(error) => return Found::broken(error.message),
-    };
-    let is_enough = move |seen: &Seen| seen.after.as_secs() >= boot_s || signs(seen, false).early_verdict().is_some();
-    let seen = tokio::select! {
-        seen = throwaway::boot(app.qemu.clone(), accelerator, spec(call, vm), is_enough) => seen,
-        why = until(|| must_stop(MARGIN_MIB / 2)) => return Found::skipped(why),
-    };
-    let seen = match seen {
-        Ok(seen) => seen,
-        Err(error) => return Found::broken(format!("the guest could not be started: {error}")),
-    };
-    let (verdict, why) = signs(&seen, matches!(vm.config.boot, Boot::Disk)).verdict();
-    let found = Found::new(verdict, format!("after {} s, {why}", seen.after.as_secs()));
-    Found { serial: printable_end(&seen.serial), screen: seen.screen.map(|png| STANDARD.encode(png)), ..found }
+
+    pub(super) async fn boot(&self, call: &Call, limit_s: u64) -> Result<Answer, ApiError> {
+        let vm = self.restored.lock().await.take().ok_or_else(|| failed("no backup was restored".to_owned()))?;
+        let (_, accelerator) = call.app.qemu_facts().await?;
+        let is_enough =
+            move |seen: &Seen| seen.after.as_secs() >= limit_s || signs(seen, false).early_verdict().is_some();
+        let seen = throwaway::boot(call.app.qemu.clone(), accelerator, spec(call, &vm), is_enough).await;
+        let seen = seen.map_err(|error| failed(error.to_string()))?;
+        let mut all = self.evidence.lock().await;
+        let left_bytes = EVIDENCE_BYTES_MAX - all.values().map(Evidence::bytes).sum::<usize>();
+        all.insert(vm.id, Evidence::of(&seen, left_bytes));
+        let (_, sign) = signs(&seen, matches!(vm.config.boot, Boot::Disk)).verdict();
+        Ok(Answer::Booted { after_s: seen.after.as_secs(), sign })
+    }
+
+    pub(super) async fn clear(&self, call: &Call) -> Result<Answer, ApiError> {
+        self.folders.get_or_init(|| FOLDERS.lock()).await;
+        clear(call).await.map(|()| Answer::Done).map_err(|error| failed(error.to_string()))
+    }
+
+    /// Also releases the folders.
+    pub(super) fn into_evidence(self) -> BTreeMap<VmId, Evidence> {
+        self.evidence.into_inner()
+    }
 }
 
 /// Drops colours and other orders for terminals.

@@ -3,12 +3,10 @@
 use std::net::SocketAddr;
 
 use ev_api::{ApiError, ErrorCode};
-use ev_core::candidacy::{LINK_MIN_MBIT_PER_S, LinkSpeed};
-use ev_core::drill::Verdict;
+use ev_core::candidacy::LinkSpeed;
+use ev_core::drill::Answer;
 use ev_core::ids::{HostId, MemberId};
-use ev_core::pool::Way;
 
-use super::Found;
 use crate::between_hosts::TestPrivateLink;
 use crate::ops::Call;
 use crate::ops::alerts::receivers;
@@ -16,33 +14,22 @@ use crate::ops::protection::link_speed::{self, Use};
 use crate::pool::heartbeats::path_name;
 use crate::remote;
 
-pub(super) async fn quorum_server(call: &Call, server: MemberId) -> Found {
-    let Some(answer) = call.member.node.try_members().await.remove(&server) else {
-        return Found::broken("it did not answer");
-    };
-    let answered = format!("it answered in {:.1} ms", answer.round_trip.as_secs_f64() * 1_000.0);
-    if answer.confirms && call.state().gets_vote_of(server) {
-        return Found::new(Verdict::Kept, answered);
-    }
-    let why = answer.stopped.as_deref().unwrap_or("see ev alert-list");
-    Found::broken(format!("{answered}, but the pool does not get its vote: {why}"))
+pub(super) async fn quorum_server(call: &Call, server: MemberId) -> Answer {
+    call.member.node.try_members().await.remove(&server).map_or(Answer::Silent, |answer| Answer::Quorum {
+        round_trip_us: u64::try_from(answer.round_trip.as_micros()).unwrap_or(u64::MAX),
+        confirms: answer.confirms,
+        stopped: answer.stopped,
+    })
 }
 
-pub(super) async fn link(call: &Call, from: HostId, link: (HostId, u8)) -> Found {
+pub(super) async fn link(call: &Call, from: HostId, link: (HostId, u8)) -> Result<Answer, ApiError> {
     let state = call.state();
-    let speed = match state.members.get(&from) {
-        None => return Found::skipped("the host was removed"),
-        Some(_) if from == call.member.host => link_here(call, link).await,
-        Some(host) => remote::ask(&call.member, host, TestPrivateLink { link }).await,
+    let LinkSpeed { mbit_per_s, .. } = match state.members.get(&from) {
+        None => return Err(ApiError::new(ErrorCode::NotFound, "the host was removed")),
+        Some(_) if from == call.member.host => link_here(call, link).await?,
+        Some(host) => remote::ask(&call.member, host, TestPrivateLink { link }).await?,
     };
-    match (speed, state.fault_of_path(from, link.1)) {
-        (Err(error), _) => Found::broken(error.message),
-        (Ok(_), Some(fault)) => Found::broken(format!("it {fault}")),
-        (Ok(LinkSpeed { mbit_per_s, .. }), None) => {
-            let verdict = if mbit_per_s < LINK_MIN_MBIT_PER_S { Verdict::Broken } else { Verdict::Kept };
-            Found::new(verdict, format!("it carried {mbit_per_s} Mbit/s"))
-        }
-    }
+    Ok(Answer::Link { mbit_per_s })
 }
 
 pub async fn link_here(call: &Call, (to, number): (HostId, u8)) -> Result<LinkSpeed, ApiError> {
@@ -54,13 +41,10 @@ pub async fn link_here(call: &Call, (to, number): (HostId, u8)) -> Result<LinkSp
     speed.map_err(|why| ApiError::new(ErrorCode::Unreachable, why))
 }
 
-pub(super) async fn receiver(call: &Call, name: &str) -> Found {
-    let is_trap = |way: &Way| matches!(way, Way::Snmp(snmp) if !snmp.is_confirmed);
-    let gets_traps = call.state().receivers.get(name).is_some_and(|receiver| is_trap(&receiver.to.way));
-    match receivers::test(call, Some(name.to_owned())).await.unwrap_or_default().pop() {
-        None => Found::skipped("the receiver was removed"),
-        Some(test) if !test.arrived => Found::broken(test.answer),
-        Some(_) if gets_traps => Found::new(Verdict::Unproven, "a trap was sent. SNMP does not confirm traps"),
-        Some(test) => Found::new(Verdict::Kept, format!("it accepted the message: {}", test.answer)),
+pub(super) async fn receiver(call: &Call, name: String) -> Result<Answer, ApiError> {
+    match receivers::test(call, Some(name)).await?.pop() {
+        Some(test) if test.arrived => Ok(Answer::Accepted(test.answer)),
+        Some(test) => Err(ApiError::new(ErrorCode::Unreachable, test.answer)),
+        None => Err(ApiError::new(ErrorCode::NotFound, "the receiver was removed")),
     }
 }

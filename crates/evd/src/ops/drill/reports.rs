@@ -1,19 +1,23 @@
 //! Keeps the reports of drills on all hosts. A report is two files, JSON and HTML, each named by its SHA-256.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
-use ev_api::drill::{DrillFinding, DrillPage, DrillReport, DrillView};
+use ev_api::drill::{DrillPage, DrillReport, DrillView};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::drill::{self, Promise};
+use ev_core::access::{Action, Object, may};
+use ev_core::drill::{DrillResult, Findings, read_summary};
+use ev_core::ids::VmId;
 use ev_core::pool::{Command, DRILLS_MAX, DrillChange, DrillRecord, PoolState, Way};
 use ev_notify::Message;
 use ev_storage::durable;
 use ring::digest::{SHA256, digest};
 use tokio::task::spawn_blocking;
 
-use super::{Found, is_cancelled};
+use super::backup::Evidence;
+use super::view;
 use crate::between_hosts::ShowDrillFileHere;
 use crate::errors::{internal, refuse};
 use crate::host::clock::{timestamp, unix_ms_now};
@@ -81,26 +85,15 @@ fn note_hash(call: &Call, number: u64, hash: &str) {
 }
 
 /// Stores the report, ends the job, and sends the text by mail. Other receivers get the event of the job's end.
-pub(super) async fn publish(call: &Call, job: u64, results: Vec<(Promise, Found)>) -> Result<(), ApiError> {
+pub(super) async fn publish(
+    call: &Call,
+    job: u64,
+    findings: Findings,
+    evidence: BTreeMap<VmId, Evidence>,
+) -> Result<(), ApiError> {
     let (state, unix_ms) = (call.state(), unix_ms_now());
-    let promises: Vec<_> = results.iter().map(|(promise, _)| promise.clone()).collect();
-    let verdicts: Vec<_> = results.iter().map(|(promise, found)| (promise.clone(), found.verdict)).collect();
-    let (passed, summary) = drill::summary(&verdicts, !is_cancelled(call));
-    let finding = |(promise, Found { verdict, happened, pause_ms, screen, serial }): (Promise, Found)| {
-        let (expected, promise) = (promise.expected(), promise.name(&state));
-        DrillFinding { promise, verdict: verdict.into(), expected, happened, pause_ms, screen, serial }
-    };
-    let report = DrillReport {
-        number: job,
-        pool: call.member.pool_name.clone(),
-        by: state.author_name(&call.by),
-        begun: timestamp(state.jobs.get(&job).map_or(unix_ms, |job| job.begun_unix_ms)),
-        ended: timestamp(unix_ms),
-        passed,
-        summary: summary.clone(),
-        findings: results.into_iter().map(finding).collect(),
-        notes: drill::limits(&state, &promises),
-    };
+    let ((passed, summary), verdicts) = (findings.summary(), findings.verdicts());
+    let report = view::write(call, (job, unix_ms), &findings, evidence);
     let json = serde_json::to_string(&report).map_err(|error| internal("encoding the report of a drill", &error))?;
     let (json_sha256, page_sha256) = (store(call, json).await?, store(call, report.page()).await?);
     note_hash(call, job, &page_sha256);
@@ -158,8 +151,9 @@ pub async fn catch_up(call: &Call) {
 
 pub fn list(call: &Call) -> Vec<DrillView> {
     let view = |(number, record): (u64, DrillRecord)| {
-        let DrillRecord { unix_ms, passed, summary, page_sha256, .. } = record;
-        DrillView { number, ended: timestamp(unix_ms), passed, summary, sha256: page_sha256 }
+        let (result, summary) = read_summary(&record.summary);
+        let (ended, passed) = (timestamp(record.unix_ms), result == DrillResult::Passed);
+        DrillView { number, ended, passed, result: result.into(), summary, sha256: record.page_sha256 }
     };
     call.state().drills.records.clone().into_iter().map(view).collect()
 }
@@ -172,11 +166,27 @@ fn record(call: &Call, number: &str) -> Result<DrillRecord, ApiError> {
     })
 }
 
-pub async fn show(call: &Call, number: &str) -> Result<DrillReport, ApiError> {
-    let json = file(call, &record(call, number)?.json_sha256).await?;
-    serde_json::from_str(&json).map_err(|error| internal("reading the report of a drill", &error))
+fn may_see_evidence(call: &Call) -> bool {
+    may(&call.caller, Action::Administer, Object::Pool).is_ok()
 }
 
+pub async fn show(call: &Call, number: &str) -> Result<DrillReport, ApiError> {
+    let json = file(call, &record(call, number)?.json_sha256).await?;
+    let stored: DrillReport =
+        serde_json::from_str(&json).map_err(|error| internal("reading the report of a drill", &error))?;
+    // Reports of earlier releases have no result, and say "passed" although a proof is missing.
+    let (result, summary) = read_summary(&stored.summary);
+    let report = DrillReport { passed: result == DrillResult::Passed, result: result.into(), summary, ..stored };
+    Ok(if may_see_evidence(call) { report } else { report.abridged() })
+}
+
+/// The page as it was stored, unless the caller must not see a part of it.
 pub async fn page(call: &Call, number: &str) -> Result<DrillPage, ApiError> {
+    if !may_see_evidence(call) {
+        let report = show(call, number).await?;
+        if report.is_abridged {
+            return Ok(DrillPage { html: report.page() });
+        }
+    }
     Ok(DrillPage { html: file(call, &record(call, number)?.page_sha256).await? })
 }

@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use crate::host::clock::{timestamp, unix_ms_now};
 use crate::ops::transfer::library::view as file;
 use ev_api::devices::DevicesView;
+use ev_api::forecast::{BackupState, BootProof};
 use ev_api::hardware::{self, RemovedDiskView, SizeView};
 use ev_api::vm::{
     BootSpec, ComparisonView, CopyView, DesiredState, DifferenceView, DiskReplica, DiskView, Health, NicView,
     PowerState, ReplicaView, VmView,
 };
 use ev_core::authority::Power;
+use ev_core::forecast::{self, LastBackup, ProvenBoot};
 use ev_core::ids::{DiskId, HostId};
 use ev_core::pool::{Alert, AlertKind, Compared, DEFAULT_STORAGE, PoolState, Refusal};
 use ev_core::processor;
@@ -19,6 +21,7 @@ use ev_core::report::{AmReport, Comparison, CopyProgress, Difference, DiskReport
 use ev_core::vm::{
     Boot, Desired, Devices, DiskConfig, Firmware, GuestSystem, Level, NicConfig, Presence, RemovedDisk, Size, Vm,
 };
+use jiff::Timestamp;
 
 type Reports = BTreeMap<HostId, AmReport>;
 
@@ -30,20 +33,15 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
     let disks = disk_views(state, vm, reports);
     let power = power(vm, reports);
     let active_report = record.active.and_then(|host| reports.get(&host));
-    let mut troubles: Vec<String> = Vec::new();
-    for (host, report) in reports {
-        troubles.extend(report.troubles.iter().map(|trouble| format!("{}: {trouble}", name(*host))));
-    }
-    let is_fork = |alert: &&Alert| matches!(&alert.kind, Some(AlertKind::VmForked { vm: of, .. }) if *of == vm.id);
-    troubles.extend(state.alerts.values().find(is_fork).map(|alert| format!("{}. {}", alert.text, alert.action)));
-    troubles.extend(vm.reverting.map(|_| Refusal::Reverting(vm.name.clone()).to_string()));
-    let away = state.shut_down_for(vm.id).map(name);
-    troubles.extend(away.map(|host| format!("{host} leaves service: the VM starts again when {host} is back")));
+    let ((backup_state, last_backup), (boot_proof, last_proven_boot)) = (backup(state, vm), proven_boot(state, vm));
     VmView {
         uuid: vm.id.0,
         name: vm.name.clone(),
         number: vm.number,
-        last_backup: state.last_good_backup(vm.id).map(|(_, backup)| timestamp(backup.unix_ms)),
+        last_backup,
+        backup_state,
+        boot_proof,
+        last_proven_boot,
         level: vm.level.number(),
         power,
         desired: desired(vm.desired),
@@ -81,7 +79,38 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
         start_order: vm.config.start_order,
         labels: vm.labels.iter().cloned().collect(),
         inside: active_report.filter(|_| record.power != Power::Off).map(super::inside::of).unwrap_or_default(),
-        troubles,
+        troubles: troubles(state, vm, reports),
+    }
+}
+
+fn troubles(state: &PoolState, vm: &Vm, reports: &Reports) -> Vec<String> {
+    let name = |host| state.member_name(host);
+    let mut troubles: Vec<String> = Vec::new();
+    for (host, report) in reports {
+        troubles.extend(report.troubles.iter().map(|trouble| format!("{}: {trouble}", name(*host))));
+    }
+    let is_fork = |alert: &&Alert| matches!(&alert.kind, Some(AlertKind::VmForked { vm: of, .. }) if *of == vm.id);
+    troubles.extend(state.alerts.values().find(is_fork).map(|alert| format!("{}. {}", alert.text, alert.action)));
+    troubles.extend(vm.reverting.map(|_| Refusal::Reverting(vm.name.clone()).to_string()));
+    let away = state.shut_down_for(vm.id).map(name);
+    troubles.extend(away.map(|host| format!("{host} leaves service: the VM starts again when {host} is back")));
+    troubles
+}
+
+fn backup(state: &PoolState, vm: &Vm) -> (BackupState, Option<Timestamp>) {
+    match forecast::last_backup(state, vm.id) {
+        LastBackup::Good { unix_ms } => (BackupState::Good, Some(timestamp(unix_ms))),
+        LastBackup::Damaged => (BackupState::Damaged, None),
+        LastBackup::None => (BackupState::None, None),
+        LastBackup::Unknown => (BackupState::Unknown, None),
+    }
+}
+
+fn proven_boot(state: &PoolState, vm: &Vm) -> (BootProof, Option<Timestamp>) {
+    match state.last_proven_boot(vm.id) {
+        ProvenBoot::At { unix_ms } => (BootProof::Proved, Some(timestamp(unix_ms))),
+        ProvenBoot::Never => (BootProof::Never, None),
+        ProvenBoot::Unknown => (BootProof::Unknown, None),
     }
 }
 
