@@ -7,6 +7,7 @@ pub mod alone;
 pub mod availability;
 pub mod backups;
 pub mod checkpoint;
+pub mod drill;
 pub mod isolation;
 pub mod joint;
 pub mod mirror;

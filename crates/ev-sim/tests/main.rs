@@ -4,6 +4,7 @@ mod alone;
 mod availability;
 mod backups;
 mod checkpoint;
+mod drill;
 mod isolation;
 mod joint;
 mod mirror;
