@@ -11,6 +11,16 @@ const { browser, page } = await open(address);
 await accept(page, address, secret);
 const button = (name) => page.getByRole("button", { name, exact: true });
 
+console.log("a VM without a backup says so");
+await page.getByText("bare has no good backup.").waitFor(within(30));
+assert.equal(await page.getByText("Evenkeel needs no help").count(), 0);
+await page.getByRole("button", { name: "Both hosts are lost" }).click();
+await page.getByText(/tiny: Backed up .* No drill has proved a boot/s).waitFor();
+assert.deepEqual(await findingsInState(page, "loss of both hosts"), []);
+await page.goto(`${address}/#/vms`);
+await page.getByRole("row", { name: /bare/ }).getByText("No backup").waitFor();
+assert.deepEqual(await findingsInState(page, "VM without a backup"), []);
+
 console.log("the plan comes first");
 await page.goto(`${address}/#/backups`);
 await button("Plan a drill").click();
@@ -25,6 +35,7 @@ assert.deepEqual(await findingsInState(page, "list of drills"), []);
 await button("Report").click();
 await page.getByRole("img", { name: "The screen after" }).evaluate((picture) => picture.decode());
 await page.getByText("Restore of tiny: kept").waitFor();
+await page.getByText("bare (Level 0): not proved").waitFor();
 assert.deepEqual(await findingsInState(page, "report of a drill"), []);
 
 console.log("the saved page has the hash that the pool shows");

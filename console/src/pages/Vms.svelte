@@ -15,9 +15,9 @@
   import Vessels from "../parts/Vessels.svelte";
   import { router, to } from "../router.svelte";
   import { size } from "../words/amounts";
-  import { backedUp } from "../words/backups";
   import { matches } from "../words/matches";
   import { FATES, ofMembers } from "../words/forecast";
+  import { backupWords, lacksBackup } from "../words/recovery";
   import { FILTERS, inOrder, sorted } from "../words/rows";
   import { labelsOf, mark, power } from "../words/vm";
 
@@ -91,7 +91,7 @@
           <tr>
             <td><input type="checkbox" aria-label="Choose {vm.name}" checked={ticked.has(vm.uuid)} onchange={(event) => tick([vm.uuid], event.currentTarget.checked)} /></td>
             <td><Mark kind={mark(vm)} /></td>
-            <th scope="row"><a href={to("vms", vm.name)}>{vm.name}</a><small>{power(vm)}</small>{#if vm.inside?.addresses.length}<small>{vm.inside.addresses[0]}</small>{/if}{#if vm.last_backup}<small>{backedUp(vm.last_backup, connection.store.time)}</small>{/if}{#if labelsOf(vm).length}<small>{labelsOf(vm).join(", ")}</small>{/if}</th>
+            <th scope="row"><a href={to("vms", vm.name)}>{vm.name}</a><small>{power(vm)}</small>{#if vm.inside?.addresses.length}<small>{vm.inside.addresses[0]}</small>{/if}<small class:bare={lacksBackup(vm)}>{backupWords(vm, store.time)}</small>{#if labelsOf(vm).length}<small>{labelsOf(vm).join(", ")}</small>{/if}</th>
             <td><span class="hosts"><Vessels {vm} /> {vm.active ?? (vm.hosts.join(", ") || "none")}</span></td>
             <td class="level"><Level level={vm.level} /></td>
             <td class="fate" class:less={fate?.less}>{#if fate}<b>{FATES[fate.fate]}</b> <small>{fate.why}</small>{/if}</td>
@@ -167,6 +167,7 @@
   .fate {
     min-width: 190px;
   }
+  .bare,
   .less b {
     color: var(--warn);
   }

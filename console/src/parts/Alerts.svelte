@@ -6,6 +6,7 @@
   import { afterTitle, causes } from "../words/alerts";
   import { when } from "../words/amounts";
   import { cure } from "../words/cure";
+  import { missingBackups } from "../words/recovery";
   import { OF_SEVERITY } from "../words/verdict";
   import Mark from "./Mark.svelte";
   import ObjectName from "./ObjectName.svelte";
@@ -23,6 +24,8 @@
     }
     return [...all.values()].flatMap((alerts) => (alerts[0] ? [{ first: alerts[0], alerts, way: wayOf(alerts) }] : []));
   });
+  /** A missing backup raises no alert, because some VMs need none. */
+  const missing = $derived(vm === null ? missingBackups(store.vms) : "");
   function curedAt(alert: Alert) {
     const way = cure(alert);
     return way && { ...way, address: here(way.address) };
@@ -49,9 +52,19 @@
         {#if way}<p class="way"><a class="button named" href={way.address}>{way.name}</a></p>{/if}
       </div>
     </li>
-  {:else}
-    <li><Mark kind="good" /> <p>Nothing. Evenkeel needs no help.</p></li>
   {/each}
+  {#if missing}
+    <li>
+      <Mark kind="part" />
+      <div>
+        <b>{missing}</b>
+        <p>Only a backup outlasts the loss of all hosts.</p>
+        <p class="way"><a class="button named" href={to("backups")}>Look at the backups</a></p>
+      </div>
+    </li>
+  {:else if groups.length === 0}
+    <li><Mark kind="good" /> <p>Nothing. Evenkeel needs no help.</p></li>
+  {/if}
 </ul>
 
 <style>

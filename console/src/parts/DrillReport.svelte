@@ -7,6 +7,7 @@
   import type { Drill, ReportedDrill } from "../api/types";
   import { save } from "../save";
   import { capital } from "../words/amounts";
+  import { drillMark, vmLines, vmMark } from "../words/drill";
   import Dialog from "./Dialog.svelte";
   import Mark from "./Mark.svelte";
   import Problem from "./Problem.svelte";
@@ -26,11 +27,22 @@
 </script>
 
 <Dialog title="Drill {drill.number}" {close}>
-  <p><Mark kind={drill.passed ? "good" : "bad"} /> <b>{capital(drill.summary)}</b></p>
+  <p><Mark kind={drillMark(drill)} /> <b>{capital(drill.summary)}</b></p>
   <p><button class="button first" onclick={() => void attempt.make(savePage)}>Save the page for printing</button></p>
-  <p><small>Its SHA-256: {drill.sha256}</small></p>
+  <p>
+    <small>
+      {report?.is_abridged ? "Only administrators get the guests’ screens and the complete page. Its" : "Its"} SHA-256: {drill.sha256}
+    </small>
+  </p>
   {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
   {#if report}
+    {#each report.vms as vm (vm.uuid)}
+      <h3><Mark kind={vmMark(vm)} /> {vm.name}{vm.level == null ? "" : ` (Level ${vm.level})`}: {vm.proved ? "proved" : "not proved"}</h3>
+      <dl>
+        {#each vmLines(vm, report.ended) as [name, text] (name)}<dt class="quiet">{name}</dt>
+          <dd>{text}</dd>{/each}
+      </dl>
+    {/each}
     {#each report.findings as one (one)}
       <h3><Mark kind={MARKS[one.verdict]} /> {capital(one.promise)}: {one.verdict}</h3>
       <p><span class="quiet">Expected: {one.expected}</span><br />Happened: {one.happened}</p>
@@ -39,6 +51,13 @@
           <summary>The end of the serial output</summary>
           <pre>{one.serial}</pre>
         </details>{/if}
+    {/each}
+    {#each report.versions as one (one.member)}
+      <p class="quiet">
+        {one.member}: Evenkeel {one.evenkeel ?? "of an unknown release"}{one.qemu ? `, QEMU ${one.qemu}` : ""}{one.linux
+          ? `, Linux ${one.linux}`
+          : ""}
+      </p>
     {/each}
     {#each report.notes as note (note)}<p class="quiet">{note}</p>{/each}
   {:else if attempt.isBusy}
@@ -52,6 +71,13 @@
   }
   p,
   pre {
+    margin: 8px 0;
+    overflow-wrap: anywhere;
+  }
+  dl {
+    display: grid;
+    grid-template-columns: minmax(0, 1fr) minmax(0, 2.5fr);
+    gap: 4px 12px;
     margin: 8px 0;
     overflow-wrap: anywhere;
   }

@@ -5,6 +5,7 @@
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
   import { capital, when } from "../words/amounts";
+  import { drillMark } from "../words/drill";
   import Ask from "./Ask.svelte";
   import Button from "./Button.svelte";
   import DrillPlan from "./DrillPlan.svelte";
@@ -40,8 +41,8 @@
     <tr>
       <th scope="row">{drill.number}</th>
       <td>{when(drill.ended, store.time)}</td>
-      <td><Mark kind={drill.passed ? "good" : "bad"} /> {capital(drill.summary)}</td>
-      <td><Button off={hindrance("administrator")} onclick={() => (open = drill)}>Report</Button></td>
+      <td><Mark kind={drillMark(drill)} /> {capital(drill.summary)}</td>
+      <td><Button off={hindrance("viewer")} onclick={() => (open = drill)}>Report</Button></td>
     </tr>
   {/snippet}
 </List>

@@ -4,6 +4,7 @@
   import { to } from "../router.svelte";
   import { clock } from "../words/amounts";
   import { FATES, forClients, tally, type Failure } from "../words/forecast";
+  import AllHostsLost from "./AllHostsLost.svelte";
   import Bars from "./Bars.svelte";
   import Icon from "./Icon.svelte";
 
@@ -57,6 +58,7 @@
     <li class="empty">Nobody can tell now: the pool has no master.</li>
   {/each}
 </ul>
+{#if connection.store.vms.length}<AllHostsLost />{/if}
 {#if rows.length > FIRST}
   <p class="more"><button class="button" onclick={() => (showsAll = !showsAll)}>{showsAll ? "Show fewer" : `Show all ${rows.length}`}</button></p>
 {/if}

@@ -38,6 +38,9 @@ export function vm(change: Partial<Vm> = {}): Vm {
     start_order: 0,
     labels: [],
     last_backup: null,
+    backup_state: "none",
+    boot_proof: "never",
+    last_proven_boot: null,
     troubles: [],
     ...change,
   };
