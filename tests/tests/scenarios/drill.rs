@@ -1,4 +1,4 @@
-//! A drill passes in a sound pool and finds planted faults. Clients keep their connections.
+//! A drill passes only with proofs, and finds planted faults. Clients keep their connections.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use ev_api::audit::AuditView;
 use ev_api::drill::DrillVerdict::{self, Broken, Kept, Skipped, Unproven};
-use ev_api::drill::{DrillFinding, DrillReport};
+use ev_api::drill::{DrillFinding, DrillReport, DrillResult, DrillView};
+use ev_api::forecast::{BackupState, BootProof};
 use ev_api::pool::PoolView;
 use ev_api::vm::Done;
 use ev_lab::DiskKind;
@@ -36,7 +37,8 @@ pub fn drill(pool: Pool<'_>, boot_s: u64) -> DrillReport {
     let outcome = pool.ev("h1", &["drill", "--yes", "--boot-seconds", &boot_s.to_string()]);
     println!("{}", pool.ok("h1", &["drill-show"]));
     let report: DrillReport = pool.json("h2", &["drill-show"]);
-    assert_eq!(outcome.is_ok(), report.passed);
+    assert_eq!(outcome.is_ok(), report.result != DrillResult::Failed);
+    assert_eq!(report.passed, report.result == DrillResult::Passed);
     report
 }
 
@@ -64,7 +66,7 @@ fn has_leftovers(lab: &TestLab, host: &str) -> bool {
 }
 
 #[test]
-fn a_sound_pool_passes_and_the_audit_trail_has_the_hash_of_the_page() {
+fn a_sound_pool_keeps_its_promises_and_the_audit_trail_has_the_hash_of_the_page() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);
     let (pool, mail) = (system.pool, mail_server(&lab));
@@ -73,7 +75,10 @@ fn a_sound_pool_passes_and_the_audit_trail_has_the_hash_of_the_page() {
     assert!(pool.ok("h1", &["drill", "--plan"]).contains("takeover of tiny"));
     assert!(pool.ev("h1", &["drill"]).unwrap_err().message.contains("--yes"));
     let report = drill(pool, ev_pace::deadline(Duration::from_secs(30)).as_secs());
-    assert!(report.passed);
+    assert_eq!(report.result, DrillResult::Incomplete, "no boot was proved");
+    let line = &report.vms[0];
+    assert_eq!((line.proved, line.takeover, line.restore, line.boot), (false, Kept, Kept, Unproven));
+    assert_eq!(pool.vm("h1", "tiny").boot_proof, BootProof::Never);
     for promise in ["quorum server", "private link 1", "receiver", "return", "restore"] {
         assert_found(&report, promise, Kept);
     }
@@ -102,6 +107,53 @@ fn a_sound_pool_passes_and_the_audit_trail_has_the_hash_of_the_page() {
     let other = system.other_than(&master);
     lab.kill(&master).unwrap();
     assert_eq!(eventually("the other copy", LIMIT, || pool.try_json::<DrillReport>(&other, &["drill-show"])), report);
+}
+
+#[test]
+fn a_vm_without_a_backup_says_so_and_its_drill_is_incomplete() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    pool.ok("h1", &["vm-create", "bare", "--disk", "16M"]);
+    pool.ok("h1", &["vm-protect", "bare", "--level", "2", "--wait"]);
+    let said = pool.ok("h1", &["drill", "--yes"]);
+    for words in
+        ["incomplete: ", "Not proved: bare", "not tested: a drill does not restart a Level 2 VM", "h2: Evenkeel "]
+    {
+        assert!(said.contains(words) && !said.contains("passed"), "{words}: {said}");
+    }
+    assert!(pool.ok("h1", &["event-list"]).contains("incomplete: "));
+    assert!(pool.ev("h1", &["drill", "--yes", "--strict"]).unwrap_err().message.contains("incomplete"));
+    let folder = tempfile::tempdir().unwrap();
+    let page = folder.path().join("drill.html");
+    pool.ok("h1", &["drill-show", "--page", page.to_str().unwrap()]);
+    assert!(fs::read_to_string(page).unwrap().contains(r#"class="result unproven">incomplete"#));
+    assert_eq!(pool.vm("h1", "bare").backup_state, BackupState::None);
+    assert!(pool.ok("h1", &["vm-list"]).contains("no backup"));
+    assert!(pool.causes("h1").iter().all(|alert| alert.kind.as_deref() != Some("drill-failed")));
+}
+
+/// A pool whose VM `tiny` has a backup that a drill can prove.
+fn pool_with_a_provable_backup(lab: &TestLab) -> Pool<'_> {
+    let pool = Pool::create(lab);
+    // This guest has no login prompt. Its kernel prints one instead, with the environment of the first program.
+    pool.ok(
+        "h1",
+        &TinyImage::find().create_measured_arguments("tiny", 256, r#"ignore_loglevel prompt="tiny login: ""#),
+    );
+    back_up(lab, pool);
+    pool
+}
+
+#[test]
+fn a_drill_passes_if_each_backup_boots_and_the_pool_remembers_the_boot() {
+    let lab = TestLab::up(2, 1);
+    let pool = pool_with_a_provable_backup(&lab);
+    let report = drill(pool, ev_pace::deadline(Duration::from_secs(60)).as_secs());
+    assert!(report.passed && report.vms[0].proved);
+    let (vm, backup) = (pool.vm("h2", "tiny"), report.vms[0].backup.as_ref().unwrap());
+    assert_eq!(Some(backup.taken), vm.last_backup);
+    assert!(pool.ok("h1", &["backup-list"]).contains(&backup.id[..8]));
+    assert!(vm.boot_proof == BootProof::Proved && vm.last_proven_boot >= Some(report.begun));
 }
 
 #[test]
@@ -145,7 +197,7 @@ fn a_drill_finds_a_standby_that_cannot_load_a_damaged_backup_and_a_dead_mail_ser
     damage(&lab.outside("nas").join("data"));
     add_mail(&lab, pool);
     let report = drill(pool, 1);
-    assert!(!report.passed);
+    assert_eq!(report.result, DrillResult::Failed);
     assert!(assert_found(&report, "takeover", Broken).happened.contains("i2c_bus"));
     for (promise, verdict) in [("restore", Broken), ("receiver", Broken), ("boot", Skipped), ("quorum", Kept)] {
         assert_found(&report, promise, verdict);
@@ -160,7 +212,7 @@ fn a_drill_finds_a_standby_that_cannot_load_a_damaged_backup_and_a_dead_mail_ser
     pool.ok("h1", &["vm-protect", "tiny", "--level", "3", "--wait"]);
     pool.ok("h1", &["backup-target-add", "new", lab.outside("new").to_str().unwrap()]);
     pool.ok("h1", &["vm-backup", "tiny", "--to", "new", "--wait"]);
-    assert!(drill(pool, 1).passed);
+    assert_eq!(drill(pool, 1).result, DrillResult::Incomplete);
     wait("the end of the alert", || !has_alert());
     system.goes_on(&stream);
     system.unnoticed(stream, &["h1", "h2", "h1"]);
@@ -172,22 +224,26 @@ fn a_test_guest_has_no_network_and_neither_a_cancellation_nor_a_crash_leaves_it_
     let pool = Pool::create(&lab);
     pool.ok("h1", &TinyImage::find().create_measured_arguments("tiny", 256, ""));
     back_up(&lab, pool);
-    for end in ["cancelled", "interrupted"] {
+    for (end, way) in [("cancelled", "drill"), ("cancelled", "job-cancel"), ("interrupted", "crash")] {
         let done: Done = pool.json("h1", &["drill", "--yes", "--no-wait", "--boot-seconds", "3600"]);
         wait("the test guest", || test_processes(&lab, "h1").len() == 2);
         for process in test_processes(&lab, "h1") {
             let routes = fs::read_to_string(format!("{process}/net/fib_trie")).unwrap();
             assert!(!routes.contains("LOCAL"), "{routes}");
         }
-        if end == "cancelled" {
-            pool.ok("h1", &["drill", "--cancel"]);
-        } else {
-            lab.kill_program("h1", "evd").unwrap();
-        }
         let job = done.job.unwrap().to_string();
+        assert!(pool.ok("h1", &["job-show", &job]).contains("waiting up to 3600 s for the guest's agent"));
+        match way {
+            "drill" => drop(pool.ok("h1", &["drill", "--cancel"])),
+            "job-cancel" => drop(pool.ok("h1", &["job-cancel", &job])),
+            _ => drop(lab.kill_program("h1", "evd").unwrap()),
+        }
         wait(end, || pool.ev("h1", &["job-show", &job]).is_err_and(|failure| failure.message.contains(end)));
         wait("nothing to be left", || !has_leftovers(&lab, "h1"));
     }
+    let results: Vec<DrillResult> =
+        pool.json::<Vec<DrillView>>("h1", &["drill-list"]).iter().map(|one| one.result).collect();
+    assert_eq!(results, [DrillResult::Incomplete; 2]);
 }
 
 #[test]
@@ -196,6 +252,7 @@ fn a_person_finds_a_backup_that_does_not_boot_in_the_console() {
     let pool = Pool::create(&lab);
     pool.ok("h1", &TinyImage::find().create_measured_arguments("tiny", 256, "rdinit=/missing"));
     back_up(&lab, pool);
+    pool.ok("h1", &["vm-create", "bare", "--disk", "16M"]);
     use_console(&lab, "q1", pool, "anna", "drill.js", "");
-    assert_found(&pool.json("h1", &["drill-show"]), "boot", Broken);
+    assert_found(&pool.json("h1", &["drill-show"]), "boot of the backup of tiny", Broken);
 }
