@@ -145,7 +145,11 @@ pub fn limits(state: &PoolState, promises: &[Promise]) -> Vec<String> {
 /// Includes damaged backups: an older good one must not hide the damage.
 #[must_use]
 pub fn newest_backup(state: &PoolState, vm: VmId) -> Option<(&BackupId, &Backup)> {
-    state.newest_backup(|backup| backup.vm == vm && !backup.is_leaving)
+    state.newest_backup(|backup| backup.vm == vm && !is_deleted(backup))
+}
+
+fn is_deleted(backup: &Backup) -> bool {
+    backup.is_leaving || backup.deleted.is_some()
 }
 
 /// The feature levels that a VM's Availability Managers have reported lately.

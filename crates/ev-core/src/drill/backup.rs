@@ -31,7 +31,7 @@ impl Restore {
     }
 
     pub(super) fn turn(&self, facts: &Facts<'_>, cue: Cue) -> Turn {
-        let is_deleted = facts.state.backups.get(&self.backup.id).is_none_or(|backup| backup.is_leaving);
+        let is_deleted = facts.state.backups.get(&self.backup.id).is_none_or(super::is_deleted);
         Turn::Over(match cue {
             Cue::Answer(Answer::Restored { .. }) => {
                 let after_ms = facts.now_ms - self.since_ms;

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::forecast::{LastBackup, ProvenBoot, last_backup};
 use crate::pool::fixtures::{H1, H2, add_backup, memory_held, protect, upgraded, vm_id};
-use crate::pool::{DRILLS_MAX, DrillChange, DrillRecord, Outcome, Refusal};
+use crate::pool::{DRILLS_MAX, Deletion, DeletionCause, DrillChange, DrillRecord, Outcome, Refusal};
 
 fn run_drill(state: &mut PoolState, verdicts: Vec<(Promise, Verdict)>) {
     let begin = Command::Drill { change: DrillChange::Begin { vms: BTreeSet::new(), boot_s: 1 } };
@@ -150,4 +150,14 @@ fn a_damaged_backup_does_not_help_when_all_hosts_are_lost() {
     assert_eq!(last_backup(&state, vm_id(1)), LastBackup::Good { unix_ms: 2_000 });
     state.backups.get_mut(&only).unwrap().damaged = Some("a part is missing".to_owned());
     assert_eq!(last_backup(&state, vm_id(1)), LastBackup::Damaged);
+}
+
+#[test]
+fn a_deleted_backup_that_its_target_still_has_is_not_tested() {
+    let mut state = upgraded(memory_held());
+    let only = add_backup(&mut state, 1, "nas", 2_000, None);
+    let deletion = Deletion { cause: DeletionCause::Unproved, unix_ms: 3_000, until_ms: 9_000 };
+    state.backups.get_mut(&only).unwrap().deleted = Some(deletion);
+    assert_eq!(skip(&state, &Promise::Restore(vm_id(1)), &Managers::new()), Some(Skip::NoBackup));
+    assert_eq!(last_backup(&state, vm_id(1)), LastBackup::None);
 }
