@@ -1,5 +1,6 @@
 //! Takes bad files out of use, so that they cost only the backups that need them. It deletes no data that could still be read.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use ev_backup::order::{Cause, Failure};
@@ -60,13 +61,13 @@ fn rebuild_index(restic: &Restic) -> Result<()> {
     rebuild()
 }
 
-/// Returns the snapshot files that are bad. In a folder, it puts them aside, because restic frees no room beside them.
-pub fn snapshots(restic: &Restic) -> Result<Vec<String>> {
-    let bad: Vec<String> = listing::survey(restic, true)?.unreadable.into_keys().collect();
-    for name in bad.iter().filter(|_| restic.local_folder().is_some()) {
-        put_aside(restic, &format!("snapshots/{name}"), &format!("snapshot-{name}"))?;
-    }
-    Ok(bad)
+/// Returns each bad snapshot file, and whether it could be put aside. restic frees no room beside such a file.
+pub fn snapshots(restic: &Restic) -> Result<BTreeMap<String, bool>> {
+    let put = |name: String| {
+        let outcome = put_aside(restic, &format!("snapshots/{name}"), &format!("snapshot-{name}"));
+        (name, outcome.inspect_err(|why| eprintln!("could not put a bad file aside: {}", why.text)).is_ok())
+    };
+    Ok(listing::survey(restic, true)?.unreadable.into_keys().map(put).collect())
 }
 
 /// Takes lost and changed data out of restic's index. The next backup then reads and sends that data again.

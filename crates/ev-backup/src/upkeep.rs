@@ -1,5 +1,6 @@
 //! Deletes backups, checks the repository, and keeps new backups from building on damaged data.
 
+use std::collections::BTreeMap;
 use std::fs;
 
 use ev_backup::order::{Cause, Failure};
@@ -94,40 +95,43 @@ pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
         }
         return Ok(());
     };
-    let (mut verdict, mut report, mut bad_snapshots) = (first.failure.clone(), first, Vec::new());
+    let (mut verdict, mut report, mut bad_snapshots) = (first.failure.clone(), first, BTreeMap::new());
+    let mut has_lost_data = false;
     for _ in 0..REPAIRS_MAX {
         if report.has_bad_snapshots {
             bad_snapshots.extend(repair::snapshots(restic)?);
         }
-        let is_stuck =
-            if report.is_only_about_snapshots() { restic.local_folder().is_none() } else { !mend(restic, &report) };
-        if is_stuck || report.is_complete {
+        let is_mended = report.is_only_about_snapshots() || mend(restic, &report);
+        // Backups that use a pack which is put aside are damaged, whatever was wrong with the pack.
+        has_lost_data |= report.has_other_errors && report.failure.cause == Cause::Damaged;
+        has_lost_data |= is_mended && !report.packs.is_empty();
+        if !is_mended || report.is_complete || bad_snapshots.values().any(|is_aside| !is_aside) {
             break;
         }
         // The pool must hear of the damage, even if the rest of the check fails.
         let Ok(Some(next)) = check::confirmed(restic, percent) else { break };
         report = next;
     }
-    // Backups that use a file which is put aside are damaged, whatever was wrong with the file.
-    if restic.local_folder().is_some() {
-        verdict.cause = Cause::Damaged;
-    } else if report.is_only_about_snapshots() {
-        verdict.cause = Cause::Unreadable;
-    }
-    verdict.text = format!("{}{}", about_snapshots(restic, bad_snapshots), repair::with_advice(verdict.clone()).text);
-    Err(verdict)
+    // Snapshot files that stay would fail each check. As damage, they would stop the pool's deletions.
+    let is_damaged = has_lost_data || bad_snapshots.values().any(|is_aside| *is_aside);
+    verdict.cause = if is_damaged { Cause::Damaged } else { Cause::Unreadable };
+    let Failure { cause, text } = repair::with_advice(verdict);
+    fail(cause, format!("{}{text}", about_snapshots(&bad_snapshots)))
 }
 
-fn about_snapshots(restic: &Restic, mut bad: Vec<String>) -> String {
-    bad.sort();
-    bad.dedup();
-    let (count, names) = (bad.len(), bad[..bad.len().min(NAMED_MAX)].join(", "));
-    let result = match restic.local_folder() {
-        _ if bad.is_empty() => return String::new(),
-        Some(_) => "The check has renamed them to damaged-snapshot-NAME",
-        None => "Move them out of that folder on the target's server. Until then, deletions free no room",
+/// `bad` says for each file whether it was put aside.
+fn about_snapshots(bad: &BTreeMap<String, bool>) -> String {
+    if bad.is_empty() {
+        return String::new();
+    }
+    let names: Vec<&str> = bad.keys().take(NAMED_MAX).map(String::as_str).collect();
+    let more = if bad.len() > NAMED_MAX { format!(" and {} more", bad.len() - NAMED_MAX) } else { String::new() };
+    let result = if bad.values().all(|is_aside| *is_aside) {
+        "The check has renamed them to damaged-snapshot-NAME"
+    } else {
+        "Move them out of that folder on the target's server. Until then, deletions free no room"
     };
-    format!("the target's folder `snapshots` had {count} bad files ({names}). {result}: ")
+    format!("the check has found bad files in the target's folder `snapshots` ({}{more}). {result}: ", names.join(", "))
 }
 
 /// Returns whether the repair has worked.

@@ -47,6 +47,17 @@ fn a_bad_snapshot_file_stops_no_restore_backup_or_deletion_and_a_check_puts_it_a
 }
 
 #[test]
+fn a_read_only_folder_is_restored_and_checked_beside_a_bad_snapshot_file() {
+    with_two(|place| {
+        let seal = place.seal(0);
+        shell(&format!("{SPOIL} {seal}; mount --bind -o ro repository repository"));
+        place.restore(0).unwrap();
+        let refusal = place.run(Work::Verify { percent: 100 }).unwrap_err();
+        assert!(refusal.cause == Cause::Unreadable && refusal.text.contains(&seal[seal.len() - 64..]), "{refusal:?}");
+    });
+}
+
+#[test]
 fn a_backup_without_its_seal_is_restored_only_if_its_disks_are_complete() {
     with_two(|mut place| {
         shell("truncate -s 2049M disk");
