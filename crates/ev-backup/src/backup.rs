@@ -33,14 +33,15 @@ pub fn with<T>(restic: &Restic, id: &str, work: impl FnOnce(Backup) -> Result<T>
 impl Backup {
     pub fn open(restic: &Restic, catalog: &Catalog, id: &str) -> Result<Self> {
         let (disks, seal) = catalog.find(id)?;
+        let options = listing::without_cache(restic)?;
         repair::read_twice(restic, || {
-            match seal.map(|seal| Manifest::load(restic, &["--no-cache", &seal.id])) {
+            match seal.map(|seal| Manifest::load(restic, &[&options[..], &[&seal.id]].concat())) {
                 Some(Ok(manifest)) => return Ok(Self { disks: disks.id.clone(), manifest, is_sealed: true }),
                 Some(Err(failure)) if !is_bad_file(&failure) => return Err(failure),
                 Some(Err(failure)) => eprintln!("could not read the seal of backup {id}: {}", failure.text),
                 None => {}
             }
-            Ok(Self { disks: disks.id.clone(), manifest: from_tree(restic, disks)?, is_sealed: false })
+            Ok(Self { disks: disks.id.clone(), manifest: from_tree(restic, disks, &options)?, is_sealed: false })
         })
     }
 }
@@ -95,9 +96,9 @@ impl Found {
 }
 
 /// restic also saves a snapshot from which it has left out files. So the tree must prove that it is complete.
-fn from_tree(restic: &Restic, disks: &Snapshot) -> Result<Manifest> {
+fn from_tree(restic: &Restic, disks: &Snapshot, options: &[&str]) -> Result<Manifest> {
     let command = |arguments: &[&str]| {
-        restic.command(&restic.cache, &[], &[&["--no-lock", "--no-cache", "--quiet"], arguments].concat())
+        restic.command(&restic.cache, &[], &[&["--no-lock", "--quiet"], options, arguments].concat())
     };
     let description = restic.output(command(&["dump", &disks.id, "/vm.json"]))?;
     let found = restic.run(command(&["ls", "--json", &disks.id]), read_tree).0?;

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufReader, Read};
+use std::sync::OnceLock;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
@@ -15,9 +16,11 @@ use crate::failure::{Context, Result, cause_of, explain, fail, is_bad_file, is_r
 use crate::restic::Restic;
 use crate::{cache, watchdog};
 
-/// A snapshot file is tiny, so the distance to the server decides the speed. Each kind of target takes its own option.
+/// For tiny files, the distance to the server decides the speed. Each kind of target takes its own option.
 const CONNECTIONS: [&str; 4] =
-    ["-olocal.connections=16", "-orest.connections=16", "-os3.connections=16", "-osftp.connections=16"];
+    ["-olocal.connections=32", "-orest.connections=32", "-os3.connections=32", "-osftp.connections=32"];
+/// With more index files than this, most of them are tiny. To read many large ones at once would take too much memory.
+const LARGE_INDEX_FILES_MAX: usize = 500;
 /// The files that one command line names.
 const NAMED_MAX: usize = 2000;
 /// Each file that the target can't read costs one call of restic. With more of them, the listing fails.
@@ -27,6 +30,18 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The names of the target's files of one kind, such as `packs`. They never come from the cache.
 pub fn names(restic: &Restic, kind: &str) -> Result<BTreeSet<String>> {
     Ok(restic.text(&["list", kind, "--no-lock"])?.lines().filter(|line| is_id(line)).map(str::to_owned).collect())
+}
+
+/// The options with which restic reads all from the target. Each such call reads the whole index again.
+///
+/// A target that is never pruned has two index files for each backup.
+pub fn without_cache(restic: &Restic) -> Result<Vec<&'static str>> {
+    static HAS_TINY_FILES: OnceLock<bool> = OnceLock::new();
+    if HAS_TINY_FILES.get().is_none() {
+        let _ = HAS_TINY_FILES.set(names(restic, "index")?.len() > LARGE_INDEX_FILES_MAX);
+    }
+    let connections = CONNECTIONS.into_iter().filter(|_| HAS_TINY_FILES.get() == Some(&true));
+    Ok(connections.chain(["--no-cache"]).collect())
 }
 
 /// Needs one call of restic if this host has listed the target before, and all files are sound.

@@ -16,7 +16,7 @@ use crate::backup::{self, Backup};
 use crate::failure::{Context, Result, fail, is_bad_file};
 use crate::manifest::{Manifest, PART_BYTES, PARTS_PER_FOLDER, Stored, hash, length, path_of};
 use crate::restic::Restic;
-use crate::{repair, watchdog};
+use crate::{listing, repair, watchdog};
 
 /// A block of zeros becomes a hole.
 const ZEROS: [u8; 4096] = [0; 4096];
@@ -106,8 +106,10 @@ fn read(
     mut take: impl FnMut(u64, &[u8]) -> Result<()>,
 ) -> Result<()> {
     let action = format!("read {name} from the backup");
+    let options = listing::without_cache(restic)?;
     let dump = |path: &str| {
-        restic.command(&restic.cache, &[], &["dump", "--no-lock", "--no-cache", "--quiet", disks, &format!("/{path}")])
+        let arguments = ["dump", "--no-lock", "--quiet", disks, &format!("/{path}")];
+        restic.command(&restic.cache, &[], &[&arguments[..], &options].concat())
     };
     let mut missing: BTreeSet<u64> = stored.parts.keys().copied().collect();
     for _ in 0..STARTS_MAX {

@@ -173,7 +173,7 @@ fn a_new_pool_lists_3000_distant_backups_and_restores_the_newest_within_five_min
         assert!(survey.backups.len() == 3000 && survey.backups.iter().all(|listed| listed.flaw.is_none()));
         let under_way =
             steps.iter().filter(|step| matches!(step, Step::Listing { done: 1..6000, total: 6000 })).count();
-        assert!(under_way >= 5, "{steps:?}");
+        assert!(under_way >= 3, "{steps:?}");
         let id = survey.backups.pop().unwrap().id;
         assert_eq!(id, place.ids[0]);
         place.run(Work::Describe { id: id.clone() }).unwrap();
