@@ -13,7 +13,6 @@ use ev_backup::order::{Cause, Work};
 use crate::place::{MIB, Place, Running, path, shell, wait_until, with_place};
 
 const SECRET: &str = "p@ss/w:rd%+1";
-const REFUSALS: [Cause; 3] = [Cause::Other, Cause::Denied, Cause::Unreachable];
 
 /// Something that xtask has put into the build folder.
 fn unpacked(name: &str) -> String {
@@ -37,7 +36,7 @@ fn store_and_restore(place: &mut Place) {
     place.run(Work::Verify { percent: 100 }).unwrap();
     let secret = place.target.secret.replace("a mistaken secret".to_owned());
     let refusal = place.run(Work::Open { create: true }).unwrap_err();
-    assert!(REFUSALS.contains(&refusal.cause) && !refusal.text.contains("mistaken"), "{refusal:?}");
+    assert!(refusal.cause == Cause::Denied && !refusal.text.contains("mistaken"), "{refusal:?}");
     place.target.secret = secret;
 }
 
@@ -69,7 +68,7 @@ fn openssh_is_a_target_only_with_its_known_host_key() {
         place.forget(0, 1).unwrap();
         assert_eq!(place.list().len(), 1);
         place.target.trust = Some(format!("[127.0.0.1]:8000 {}", shell("cat /run/user.pub")));
-        assert!(REFUSALS.contains(&place.run(Work::List).unwrap_err().cause));
+        assert!(place.run(Work::List).unwrap_err().text.contains("Host key verification failed"));
     });
 }
 

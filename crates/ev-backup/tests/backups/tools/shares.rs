@@ -61,10 +61,10 @@ fn hang(place: &mut Place, port: u16) {
     let short_s = ev_pace::deadline(Duration::from_secs(3)).as_secs();
     let stall_s = std::mem::replace(&mut place.stall_s, short_s);
     place.write(8 * MIB, 16 * MIB);
-    // The limit lets the mount and the lock through, but not the backup's data.
+    // The limit lets the mount and the lock through, but not the backup's data. The server still accepts connections.
     shell(&format!(
         "nft 'add table ip hang; add chain ip hang in {{ type filter hook input priority 0; }}; \
-         add rule ip hang in tcp dport {port} quota over 2 mbytes drop'"
+         add rule ip hang in tcp dport {port} tcp flags != syn quota over 2 mbytes drop'"
     ));
     for work in [place.next_backup(), Work::List] {
         let start = Instant::now();
