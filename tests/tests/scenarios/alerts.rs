@@ -9,7 +9,7 @@ use ev_lab::DiskKind;
 use ev_tests::{Api, Pool, Server, TestLab, eventually};
 use serde_json::Value;
 
-const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+pub const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn webhook(lab: &TestLab) -> Server {

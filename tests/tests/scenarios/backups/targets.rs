@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::restores::{assert_content, import, refusal, stall, working_job};
 use super::{add_target, back_up, listed, text, wait_for_alert};
+use crate::alerts::SECRET;
 use crate::last_copies::replica;
 
 fn open(pool: Pool<'_>, folder: &Path) {
@@ -172,7 +173,7 @@ fn a_new_pool_gets_the_users_receivers_schedules_and_networks_of_the_lost_one() 
     let accept = json!({ "secret": invited.link.unwrap().rsplit_once('/').unwrap().1, "password": PASSWORD });
     assert!(Api::of(&old, "h1").unwrap().ask("POST", "/v1/invitations", &accept.to_string()).unwrap());
     let (secret, url) = (folder.path().join("secret"), format!("http://{}/hook", Server::at(&old, 8080)));
-    fs::write(&secret, "the secret of the webhook").unwrap();
+    fs::write(&secret, SECRET).unwrap();
     pool.ok("h1", &["notify-add", "webhook", &url, "--secret-file", text(&secret)]);
     back_up(pool, "a");
     let shown = |pool: Pool<'_>| {
@@ -187,7 +188,7 @@ fn a_new_pool_gets_the_users_receivers_schedules_and_networks_of_the_lost_one() 
 
     let lab = TestLab::up(1, 1);
     let pool = Pool::of_hosts(&lab);
-    let server = Server::start(&lab, "hook_server.py", "http", 8080, &["the secret of the webhook", "0"]);
+    let server = Server::start(&lab, "hook_server.py", "http", 8080, &[SECRET, "0"]);
     open(pool, folder.path());
     refusal(pool, &["backup-restore-settings", "nas"], "the user anna (operator)");
     assert!(!pool.ok("h1", &["user-list"]).contains("anna"), "the plan has changed the pool");
