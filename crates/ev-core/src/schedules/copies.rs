@@ -1,5 +1,7 @@
 //! Finds the good copies of a schedule, and those that can be deleted.
 
+use std::collections::BTreeMap;
+
 use jiff::tz::TimeZone;
 
 use super::timing::local;
@@ -11,15 +13,19 @@ use crate::pool::{AlertKind, EventKind, NAME_BYTES_MAX, PoolState, SnapshotStand
 const DELETION_PAUSE_MS: u64 = 30_000;
 
 impl Schedule {
-    /// Its complete snapshots of a VM, or its good backups in the present target, with their times. The newest is last.
+    /// Its complete snapshots of a VM, or its good backups in the present target and on the drives that take turns with it.
+    /// Each has its time. The newest is last.
     #[must_use]
     pub fn good_copies(&self, vm: VmId, state: &PoolState) -> Vec<(&Made, u64)> {
-        let time = |made: &Made| match (made, &self.plan.work) {
-            (Made::Snapshot(id), _) => state.snapshots.get(id).filter(|one| one.is_complete()).map(|one| one.unix_ms),
-            (Made::Backup(id), Work::Backup { target, .. }) => {
-                state.backups.get(id).filter(|one| one.is_good() && one.target == *target).map(|one| one.unix_ms)
-            }
-            (Made::Backup(_), _) => None,
+        let targets =
+            if let Work::Backup { target, .. } = &self.plan.work { state.targets_in_turn(target) } else { Vec::new() };
+        let time = |made: &Made| match made {
+            Made::Snapshot(id) => state.snapshots.get(id).filter(|one| one.is_complete()).map(|one| one.unix_ms),
+            Made::Backup(id) => state
+                .backups
+                .get(id)
+                .filter(|one| one.is_good() && targets.contains(&&*one.target))
+                .map(|one| one.unix_ms),
         };
         self.made.get(&vm).into_iter().flatten().filter_map(|made| Some((made, time(made)?))).collect()
     }
@@ -32,9 +38,16 @@ impl Schedule {
         if !run.may_delete || (run.job.is_some() && matches!(self.plan.work, Work::Snapshot { .. })) {
             return Vec::new();
         }
-        let (copies, times): (Vec<&Made>, Vec<u64>) = self.good_copies(vm, state).into_iter().unzip();
-        let kept = self.plan.keep.kept(&times, zone);
-        let others = copies.into_iter().enumerate().filter(|(place, _)| !kept.contains(place));
+        // Each drive can be the only one that is left, so the rules count its backups alone.
+        let mut of_drives = BTreeMap::<Option<&str>, (Vec<&Made>, Vec<u64>)>::new();
+        for (made, unix_ms) in self.good_copies(vm, state) {
+            let drive = if let Made::Backup(id) = made { Some(state.backups[id].target.as_str()) } else { None };
+            of_drives.entry(drive).or_default().extend([(made, unix_ms)]);
+        }
+        let others = of_drives.into_values().flat_map(|(copies, times)| {
+            let kept = self.plan.keep.kept(&times, zone);
+            copies.into_iter().enumerate().filter(move |(place, _)| !kept.contains(place))
+        });
         let is_free = |made: &Made| match made {
             Made::Snapshot(id) => state.check_unused(*id).is_ok(),
             Made::Backup(id) => state.job_that_reads(id).is_none(),

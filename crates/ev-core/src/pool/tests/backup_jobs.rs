@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::access::Scope;
 use crate::backup_jobs::{Action, Answer, Cause, Deed, Engine, Fault, Reason, Reply, Task, View, Waiting};
 use crate::features::FeatureLevel;
 use crate::pool::fixtures::{H1, H2, add_backup, disk_id, protected, upgraded, vm_id};
 use crate::pool::{
     BackupChange, BackupWork, Command, DeviceWork, Flaw, JobKind, Listing, Outcome, PoolState, Refusal, SettingsPart,
 };
+use crate::schedules::{Every, Keep, Made, Plan, Run, ScheduleChange, Timing, Work};
 
 const DONE: Reply = Reply::Done(Answer::Nothing);
 
@@ -141,4 +143,23 @@ fn saved_settings_replace_nothing_that_a_person_has_set_and_never_bring_an_isola
     let Ok(Command::SettingsSet { settings }) = missing.command else { panic!("{missing:?}") };
     assert_eq!((missing.part, settings.deleted_kept_s, settings.scrub_interval_s), (SettingsPart::Pool, 5, 7));
     assert_eq!(settings.isolation_address, None);
+}
+
+#[test]
+fn a_schedule_keeps_its_backups_on_each_drive_that_takes_turns() {
+    let mut state = upgraded(protected());
+    let targets = ["odd", "odd", "even", "even", "other", "other"];
+    let ids: Vec<_> =
+        (0..).zip(targets).map(|(unix_ms, target)| add_backup(&mut state, 1, target, unix_ms, None)).collect();
+    state.backup_targets.get_mut("even").unwrap().access.location = "/mnt/odd".to_owned();
+    let timing = Timing { every: Every::Seconds(3_600), at: (0, 0), zone: "UTC".to_owned() };
+    let (work, keep) =
+        (Work::Backup { target: "odd".to_owned(), no_freeze: false }, Keep { last: 1, ..Keep::default() });
+    let change = Box::new(ScheduleChange::Add { plan: Plan { work, scope: Scope::Pool, timing, keep } });
+    state.must(Command::Schedule { name: "nightly".to_owned(), change });
+    let made: Vec<Made> = ids.into_iter().map(Made::Backup).collect();
+    let mut schedule = state.schedules["nightly"].clone();
+    schedule.made.insert(vm_id(1), made.clone());
+    schedule.runs.insert(vm_id(1), Run { may_delete: true, ..Run::default() });
+    assert_eq!(schedule.expired(vm_id(1), &state, &jiff::tz::TimeZone::UTC), [made[2].clone(), made[0].clone()]);
 }
