@@ -1,8 +1,11 @@
 <!-- Work that people have asked for: how far it is, and what came of it. -->
 <script lang="ts">
+  import { api, ask } from "../api/client";
   import type { Job } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { Gradual } from "../live/gradual.svelte";
+  import Ask from "../parts/Ask.svelte";
+  import Button from "../parts/Button.svelte";
   import Filters from "../parts/Filters.svelte";
   import Mark from "../parts/Mark.svelte";
   import ObjectName from "../parts/ObjectName.svelte";
@@ -10,6 +13,7 @@
   import Progress from "../parts/Progress.svelte";
   import Scroll from "../parts/Scroll.svelte";
   import { router } from "../router.svelte";
+  import { session } from "../session.svelte";
   import { share, span, when } from "../words/amounts";
   import { matches } from "../words/matches";
   import { jobWords } from "../words/work";
@@ -22,6 +26,13 @@
   const STATES = { "": "All", "under-way": "Under way", failed: "Failed" };
   const is = (job: Job, state: string) => state === "" || job.state === state;
   const found = $derived(store.jobs.filter((job) => is(job, router.chosen("is")) && matches(`${job.object} ${job.what} ${job.by ?? ""}`, router.chosen("find"))));
+  let cancelled = $state.raw<Job | null>(null);
+  const cancel = (job: Job) => ({
+    name: "Cancel the job",
+    text: `${job.object}: ${job.what}. The job stops at its next safe point.`,
+    command: `ev job-cancel ${job.number}`,
+    act: () => ask(api().POST("/v1/jobs/{job}/cancel", { params: { path: { job: String(job.number) } } })),
+  });
 </script>
 
 <h1>Jobs</h1>
@@ -39,6 +50,7 @@
             {#if job.state === "under-way"}
               <Progress part={part(job)} label="{job.object}: {job.what}" />
               <small>{job.message}{job.progress?.left_s == null ? "" : `, ${span(job.progress.left_s)} left`}</small>
+              {#if job.can_be_cancelled && !session.onlyLooks}<Button onclick={() => (cancelled = job)}>Cancel</Button>{/if}
             {:else}
               {@const outcome = jobWords(job)}
               <Mark kind={outcome.kind} /> {outcome.words}
@@ -53,6 +65,9 @@
   </table>
 </Scroll>
 <Older all={found.length} bind:shown />
+{#if cancelled}
+  <Ask title="Cancel job {cancelled.number}?" choices={[cancel(cancelled)]} close={() => (cancelled = null)} />
+{/if}
 
 <style>
   h1 {

@@ -5,7 +5,7 @@ import type { Kind } from "./verdict";
 import { diskName } from "./vm";
 
 /** How a job is: its mark, and its present step or its result. */
-export function jobWords({ state, message, replaced_by }: Pick<Job, "state" | "message" | "replaced_by">): { kind: Kind | "off"; words: string } {
+export function jobWords({ state, message, replaced_by, is_cancelled }: Pick<Job, "state" | "message" | "replaced_by" | "is_cancelled">): { kind: Kind | "off"; words: string } {
   switch (state) {
     case "under-way":
       return { kind: "off", words: message || "under way" };
@@ -13,7 +13,7 @@ export function jobWords({ state, message, replaced_by }: Pick<Job, "state" | "m
       return { kind: "good", words: message || "done" };
     case "failed":
       // Somebody asked for something else meanwhile. That is no failure.
-      return { kind: replaced_by ? "off" : "bad", words: message || "failed" };
+      return { kind: replaced_by || is_cancelled ? "off" : "bad", words: message || "failed" };
   }
 }
 
