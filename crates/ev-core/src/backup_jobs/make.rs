@@ -9,7 +9,7 @@
 use super::{Answer, Cause, Deed, Outcome, Plan, Reason, Step, Success, Task, View, Waiting};
 use crate::features::FeatureLevel;
 use crate::ids::{HostId, SnapshotId, VmId};
-use crate::pool::{Backup, BackupChange, BackupRun, PoolState, Refusal, backup_snapshot_name};
+use crate::pool::{Backup, BackupChange, BackupRun, Command, PoolState, Refusal, SnapshotChange, backup_snapshot_name};
 use crate::vm::Vm;
 
 /// The job fails after this number of attempts that faults in the pool have ended. A fault of the target ends it at once.
@@ -37,6 +37,8 @@ enum Stage {
         left: Vec<(String, HostId)>,
     },
     Snapshotting,
+    /// The snapshot has a copy with wrong bytes.
+    Dropping,
     Storing {
         snapshot: SnapshotId,
         unix_ms: u64,
@@ -67,6 +69,7 @@ impl Plan for Make {
                     view.state.snapshots.get(&snapshot).filter(|now| now.is_complete() && now.hosts.contains(&host));
                 if kept.is_some() && reason.cause() != Some(Cause::HostAway) { Err(reason) } else { self.retry(reason) }
             }
+            (Stage::Dropping, _) => self.retry(Reason::ReplicasDiffer),
             (Stage::Noting(success), Ok(_)) => Ok(Step::End(Ok(success))),
             (Stage::Snapshotting | Stage::Noting(_), Err(reason)) if may_pass(&reason) => self.retry(reason),
             (Stage::Snapshotting | Stage::Noting(_), Err(reason)) => Err(reason),
@@ -139,11 +142,11 @@ impl Make {
         let vm = self.vm(state)?;
         let mut hosts: Vec<HostId> = taken.hosts.intersection(online).copied().collect();
         let is_active = |host: &HostId| vm.authority.active == Some(*host);
-        if let Some(right) = state.only_right_host(vm, taken.unix_ms) {
-            hosts.retain(|host| *host == right);
-            if hosts.is_empty() {
-                return self.retry(Reason::ReplicasDiffer);
-            }
+        // A comparison has ended since the snapshot was requested.
+        let right = state.only_right_host(vm, taken.unix_ms);
+        if right.is_some_and(|right| taken.hosts.iter().any(|host| *host != right)) {
+            self.stage = Stage::Dropping;
+            return Ok(Step::Commit(Box::new(Command::Snapshot { id: snapshot, change: SnapshotChange::Delete })));
         }
         hosts.sort_by_key(|host| (state.base_on(&self.target, self.vm, *host).is_none(), is_active(host)));
         let Some(host) = hosts.first() else { return self.retry(Reason::NoHost) };

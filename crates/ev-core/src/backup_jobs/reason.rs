@@ -46,9 +46,7 @@ pub enum Reason {
     Silent(String),
     #[error("no host with the snapshot answers; see ev host-list")]
     NoHost,
-    #[error(
-        "the replicas are known to differ, and the host with the guest's own data has no snapshot; see ev alert-list"
-    )]
+    #[error("the replicas differed when the snapshot was taken; see ev alert-list")]
     ReplicasDiffer,
     #[error("the target {0} was replaced; repeat the command")]
     TargetReplaced(String),
