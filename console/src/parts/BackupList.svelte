@@ -25,6 +25,7 @@
   let shown = $state(SHOWN_AT_ONCE);
   let undeleted = $state(0);
   let total = $state(0);
+  let unlisted = $state.raw<string[]>([]);
   let target = $state("");
   let noFreeze = $state(false);
   let typed = $state("");
@@ -41,12 +42,19 @@
   async function load() {
     const all = (await ask(api().GET("/v1/backups"))).filter((backup) => !vm || backup.vm_uuid === vm.uuid);
     total = all.length;
+    // The operator of a single VM may not see the targets.
+    const targets = lacks("viewer") ? [] : await ask(api().GET("/v1/backup-targets"));
+    unlisted = targets.filter((target) => target.is_list_unknown).map((target) => target.name);
     return all.reverse().slice(0, shown);
   }
   function notOver(backup: Backup): string {
     const its = store.vms.find((vm) => vm.uuid === backup.vm_uuid);
     if (!its) return "The pool does not have this VM.";
     return its.power === "off" ? "" : `Shut ${its.name} down first.`;
+  }
+  function hasLostDisk(backup: Backup): boolean {
+    const disks = store.vms.find((vm) => vm.uuid === backup.vm_uuid)?.disks ?? [];
+    return disks.some((disk) => disk.replicas.every((replica) => replica.state !== "online"));
   }
   function choose(what: What, backup: Backup) {
     typed = "";
@@ -70,6 +78,13 @@
     danger: true,
     act: () => ask(api().POST("/v1/backups/{id}/revert", path(backup))),
   });
+  const overLost = (backup: Backup) => ({
+    name: "Restore without a snapshot",
+    text: `The present content of all disks of ${backup.vm} is lost for good. Choose this if a drive has died.`,
+    command: `ev backup-restore ${short(backup)} --over --give-up-present`,
+    danger: true,
+    act: () => ask(api().POST("/v1/backups/{id}/revert", { params: { path: { id: backup.id }, query: { give_up_present: true } } })),
+  });
   const remove = (backup: Backup) => ({
     name: "Delete it",
     text: `The backup is deleted in ${backup.target}. If you gave your password in the last 15 minutes, nothing can restore it. Otherwise it can be undeleted for 7 days.`,
@@ -84,7 +99,7 @@
   {version}
   {load}
   headings={["VM", "Taken", "Target", "Sent", ""]}
-  empty="There are no backups."
+  empty={unlisted.length > 0 ? "No backups are known yet." : "There are no backups."}
 >
   {#snippet row(backup: Backup)}
     <tr>
@@ -105,6 +120,7 @@
     </tr>
   {/snippet}
 </List>
+{#if unlisted.length > 0}<p role="status">The backups in {unlisted.join(", ")} are unknown until a job has listed them.</p>{/if}
 {#if total > shown}<p><button class="button" onclick={() => (shown += SHOWN_AT_ONCE)}>Show older backups</button></p>{/if}
 {#if vm && !session.onlyLooks}
   <Form
@@ -124,7 +140,7 @@
 {#if chosen}
   {@const { what, backup } = chosen}
   {#if what === "over"}
-    <Ask title="Go back to the backup {short(backup)}?" choices={[over(backup)]} {close} />
+    <Ask title="Go back to the backup {short(backup)}?" choices={hasLostDisk(backup) ? [over(backup), overLost(backup)] : [over(backup)]} {close} />
   {:else if what === "delete"}
     <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
   {:else}
