@@ -82,6 +82,7 @@ export function pool(change: Partial<PoolObject> = {}): PoolObject {
     survives: "the loss of either host, or of the quorum server",
     forecast: [],
     network_forecast: [],
+    all_hosts_lost: [],
     isolation: null,
     alerts: [],
     fingerprint: "",

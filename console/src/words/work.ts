@@ -10,7 +10,8 @@ export function jobWords({ state, message, replaced_by, is_cancelled }: Pick<Job
     case "under-way":
       return { kind: "off", words: message || "under way" };
     case "done":
-      return { kind: "good", words: message || "done" };
+      // The job of an incomplete drill is done, but missing proof is not green.
+      return { kind: message.startsWith("incomplete: ") ? "part" : "good", words: message || "done" };
     case "failed":
       // Somebody asked for something else meanwhile. That is no failure.
       return { kind: replaced_by || is_cancelled ? "off" : "bad", words: message || "failed" };

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::event::AlertView;
-use crate::forecast::{ForecastView, NetworkForecastView};
+use crate::forecast::{ForecastView, NetworkForecastView, RecoveryView};
 use crate::network::NetworkView;
 use crate::upgrade::VersionsView;
 
@@ -69,6 +69,9 @@ pub struct PoolView {
     /// The same for networks.
     #[serde(default)]
     pub network_forecast: Vec<NetworkForecastView>,
+    /// What would be left of each VM if all hosts were lost now, also of VMs that are off.
+    #[serde(default)]
+    pub all_hosts_lost: Vec<RecoveryView>,
     /// The isolation address. Absent: the pool has none.
     #[serde(default)]
     pub isolation: Option<IsolationView>,

@@ -219,10 +219,10 @@ crate::routes! { documented
     CancelDrill: Delete "/v1/drill" -> Done, Administer, Pool, Master;
     /// Lists the drills that have a report, the newest last.
     ListDrills: Get "/v1/drills" -> Vec<DrillView>, See, Pool, MasterIfAny;
-    /// Shows the report of a drill, with the screens of restored guests.
-    ShowDrill: Get "/v1/drills/{drill}" [drill] -> DrillReport, Administer, Pool, Master;
+    /// Shows the report of a drill. Only administrators get the screens of restored guests.
+    ShowDrill: Get "/v1/drills/{drill}" [drill] -> DrillReport, See, Pool, Master;
     /// Shows the report of a drill as a page for printing.
-    ShowDrillPage: Get "/v1/drills/{drill}/page" [drill] -> DrillPage, Administer, Pool, Master;
+    ShowDrillPage: Get "/v1/drills/{drill}/page" [drill] -> DrillPage, See, Pool, Master;
     /// Takes in a quorum server.
     AddQuorumServer: Post "/v1/quorum-servers" (server: QuorumAdd) -> Done, GrantAccess, Pool, Master;
     /// Tells the pool that a quorum server has another address or port now.

@@ -9,7 +9,7 @@ use ev_api::audit::AuditView;
 use ev_api::drill::DrillVerdict::{self, Broken, Kept, Skipped, Unproven};
 use ev_api::drill::{DrillFinding, DrillReport, DrillResult, DrillView};
 use ev_api::forecast::{BackupState, BootProof};
-use ev_api::pool::PoolView;
+use ev_api::pool::{PoolView, TokenCreated};
 use ev_api::vm::Done;
 use ev_lab::DiskKind;
 use ev_tests::{ChangedQemu, Pool, Server, System, TestLab, TinyImage, eventually, use_console};
@@ -154,6 +154,37 @@ fn a_drill_passes_if_each_backup_boots_and_the_pool_remembers_the_boot() {
     assert_eq!(Some(backup.taken), vm.last_backup);
     assert!(pool.ok("h1", &["backup-list"]).contains(&backup.id[..8]));
     assert!(vm.boot_proof == BootProof::Proved && vm.last_proven_boot >= Some(report.begun));
+}
+
+#[test]
+fn the_forecast_says_what_the_loss_of_both_hosts_leaves_and_a_viewer_reads_reports_without_screens() {
+    let lab = TestLab::up(2, 1);
+    let pool = pool_with_a_provable_backup(&lab);
+    pool.ok("h1", &["vm-create", "bare", "--disk", "16M"]);
+    let whole = drill(pool, ev_pace::deadline(Duration::from_secs(60)).as_secs());
+    assert!(
+        whole.summary.ends_with("Not proved: bare")
+            && assert_found(&whole, "boot of the backup of tiny", Kept).serial.is_some()
+    );
+    let shown = pool.ok("h1", &["pool-show"]);
+    println!("{shown}");
+    for words in ["both hosts are lost", "bare is lost: it has no backup", "tiny can be restored", "last proven boot "]
+    {
+        assert!(shown.contains(words), "{words}");
+    }
+
+    let token: TokenCreated = pool.json("h1", &["token-create", "--name", "auditor", "--role", "viewer"]);
+    let members = pool.json::<PoolView>("h1", &["pool-show"]).members;
+    let address = members.iter().find(|member| member.name == "h1").unwrap().address.ip().to_string();
+    pool.ev_with("q1", &token.token, &["login", &address]).unwrap();
+    let seen: DrillReport = pool.json("q1", &["drill-show"]);
+    assert!(seen.is_abridged && seen.findings.iter().all(|one| one.screen.is_none() && one.serial.is_none()));
+    assert_eq!(seen.vms, whole.vms);
+    let folder = tempfile::tempdir().unwrap();
+    let page = folder.path().join("drill.html");
+    pool.ok("q1", &["drill-show", "--page", page.to_str().unwrap()]);
+    let html = fs::read_to_string(page).unwrap();
+    assert!(html.contains("tiny (Level 0): proved") && !html.contains("<img") && !html.contains("<pre>"), "{html}");
 }
 
 #[test]

@@ -1,13 +1,22 @@
 //! What would become of the VMs if something failed now, as `pool-show` prints it.
 
-use ev_api::forecast::{FailureKind, Fate, ForecastView, NetworkForecastView, NetworkKind, OutlookView};
+use ev_api::forecast::{
+    BackupState, BootProof, FailureKind, Fate, ForecastView, NetworkForecastView, NetworkKind, OutlookView,
+    RecoveryView,
+};
 
+use super::backup::age;
 use crate::output::table;
 
 /// VMs that are named for one failure. Of more, only the number is told.
 const NAMED_MAX: usize = 8;
 
-pub fn forecast_table(forecast: &[ForecastView], networks: &[NetworkForecastView]) -> String {
+/// `hosts` is their number, and `recoveries` says what their loss would leave.
+pub fn forecast_table(
+    forecast: &[ForecastView],
+    networks: &[NetworkForecastView],
+    (hosts, recoveries): (usize, &[RecoveryView]),
+) -> String {
     let of_members = forecast.iter().map(|one| {
         let what = match one.failure {
             FailureKind::Host => format!("host {}", one.member),
@@ -25,7 +34,37 @@ pub fn forecast_table(forecast: &[ForecastView], networks: &[NetworkForecastView
         let what = one.host.as_ref().map_or_else(|| network.clone(), of_host);
         [what, all_become(one.affected.iter().collect(), one.unaffected)]
     });
-    table(["IF THIS FAILS NOW", "WHAT HAPPENS TO THE VMS"], of_members.chain(of_networks))
+    let all_hosts = match hosts {
+        1 => "the only host is lost",
+        2 => "both hosts are lost",
+        _ => "all hosts are lost",
+    };
+    let of_all = (!recoveries.is_empty()).then(|| [all_hosts.to_owned(), what_is_left(recoveries)]);
+    table(["IF THIS FAILS NOW", "WHAT HAPPENS TO THE VMS"], of_members.chain(of_networks).chain(of_all))
+}
+
+/// Names each VM. Those without a good backup come first, then the oldest backups.
+fn what_is_left(recoveries: &[RecoveryView]) -> String {
+    let mut sorted: Vec<&RecoveryView> = recoveries.iter().collect();
+    sorted.sort_by_key(|vm| (vm.last_backup, &vm.name));
+    sorted.into_iter().map(recovery).collect::<Vec<_>>().join("\n")
+}
+
+fn recovery(vm: &RecoveryView) -> String {
+    let boot = match (vm.last_proven_boot, vm.boot_proof) {
+        (Some(time), _) => format!("last proven boot {}", age(time)),
+        (None, BootProof::Never) => "no drill has proved a boot".to_owned(),
+        (None, BootProof::Proved | BootProof::Unknown) => "last proven boot unknown".to_owned(),
+    };
+    let fate = match (vm.last_backup, vm.backup_state) {
+        (Some(time), _) => format!("can be restored: backed up {}, {boot}", age(time)),
+        (None, BackupState::None) => "is lost: it has no backup".to_owned(),
+        (None, BackupState::Damaged) => "may be lost: all its backups are damaged".to_owned(),
+        (None, BackupState::Good | BackupState::Unknown) => {
+            "has unknown backups: a target has not been listed yet".to_owned()
+        }
+    };
+    format!("{} {fate}", vm.name)
 }
 
 fn becomes(vms: &[OutlookView]) -> String {
@@ -103,12 +142,38 @@ mod tests {
     }
 
     #[test]
+    fn the_loss_of_both_hosts_names_vms_without_a_backup_first_and_does_not_call_unknown_backups_missing() {
+        let ago = |hours| Some(jiff::Timestamp::now() - jiff::SignedDuration::from_hours(hours));
+        let vm = |name: &str, backup_state, last_backup, boot_proof, last_proven_boot| RecoveryView {
+            vm: uuid::Uuid::nil(),
+            name: name.to_owned(),
+            backup_state,
+            last_backup,
+            boot_proof,
+            last_proven_boot,
+        };
+        let vms = [
+            vm("db", BackupState::Good, ago(5), BootProof::Proved, ago(72)),
+            vm("mail", BackupState::Good, ago(9), BootProof::Unknown, None),
+            vm("shop", BackupState::None, None, BootProof::Never, None),
+            vm("web", BackupState::Unknown, None, BootProof::Never, None),
+        ];
+        assert_eq!(
+            what_is_left(&vms),
+            "shop is lost: it has no backup\n\
+             web has unknown backups: a target has not been listed yet\n\
+             mail can be restored: backed up 9 h ago, last proven boot unknown\n\
+             db can be restored: backed up 5 h ago, last proven boot 3 days ago"
+        );
+    }
+
+    #[test]
     fn a_vm_that_runs_but_cannot_be_reached_is_named() {
         let why = "its clients can't reach it over this network".to_owned();
         let web = OutlookView { why, cut_off: true, ..vm("web", Fate::Continues) };
         let (network, host) = ("shop".to_owned(), Some("alpha".to_owned()));
         let one = NetworkForecastView { kind: NetworkKind::Vm, network, host, unaffected: 2, affected: vec![web] };
-        let text = forecast_table(&[], &[one]);
+        let text = forecast_table(&[], &[one], (2, &[]));
         assert!(text.contains("alpha's connection to network shop"), "{text}");
         assert!(text.contains("web continues: its clients can't reach it over this network"), "{text}");
         assert!(text.contains("2 others continue"), "{text}");

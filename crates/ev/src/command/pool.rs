@@ -93,7 +93,9 @@ pub async fn show(client: &Client, format: Format) -> Result<(), Failure> {
         }
         if !pool.forecast.is_empty() {
             text.push_str("\n\n");
-            text.push_str(&super::forecast::forecast_table(&pool.forecast, &pool.network_forecast));
+            let hosts = pool.members.iter().filter(|member| member.kind == MemberKind::Host).count();
+            let all_lost = (hosts, pool.all_hosts_lost.as_slice());
+            text.push_str(&super::forecast::forecast_table(&pool.forecast, &pool.network_forecast, all_lost));
         }
         if !pool.alerts.is_empty() {
             text.push_str("\n\n");

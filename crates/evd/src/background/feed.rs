@@ -71,7 +71,7 @@ async fn look_at_members(call: &Call) -> Result<Vec<Told>, ApiError> {
     pool.alerts.clear();
     let mut short = pool.clone();
     (short.networks, short.vms) = (Vec::new(), 0);
-    (short.forecast, short.network_forecast) = (Vec::new(), Vec::new());
+    (short.forecast, short.network_forecast, short.all_hosts_lost) = Default::default();
     let in_short = |object| Concerns::All { in_short: stretch(&object) };
     let mut told = vec![Told::new(&Object::Pool(Box::new(pool)), in_short(Object::Pool(Box::new(short))))];
     for host in hosts::list(call)? {

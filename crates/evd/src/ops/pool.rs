@@ -1,11 +1,11 @@
 //! The pool as a whole: its members, what it survives, and what is wrong.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ev_api::ApiError;
-use ev_api::forecast::{FailureKind, Fate, ForecastView, NetworkForecastView, NetworkKind, OutlookView};
+use ev_api::forecast::{FailureKind, Fate, ForecastView, NetworkForecastView, NetworkKind, OutlookView, RecoveryView};
 use ev_api::pool::{MemberKind, MemberView, PoolView};
-use ev_api::vm::Done;
+use ev_api::vm::{Done, VmView};
 use ev_core::availability::master::Path;
 use ev_core::forecast::{After, Failure, Now, Outlook, failures};
 use ev_core::ids::MemberId;
@@ -14,7 +14,7 @@ use ev_pool::VoterRole;
 
 use super::alerts::events;
 use super::members::{isolation, networks, upgrade};
-use super::{Call, to_the_end};
+use super::{Call, to_the_end, view};
 use crate::pool::member::Member;
 use crate::pool::{keys, secrets, web};
 
@@ -52,6 +52,7 @@ pub async fn show(call: &Call) -> Result<PoolView, ApiError> {
         survives: if master.is_some() { survives(now) } else { "nothing, because it has no master now".to_owned() },
         forecast,
         network_forecast,
+        all_hosts_lost: recoveries(call, &state),
         isolation: isolation::view(member, &state).filter(|_| call.sees_all()),
         alerts: events::alerts_now(call, &state).await,
         fingerprint: secrets::fingerprint(&member.keys().shared.authority_certificate)?.to_string(),
@@ -106,6 +107,16 @@ fn forecast(call: &Call, now: Now<'_>) -> (Vec<ForecastView>, Vec<NetworkForecas
         }
     }
     (of_members, of_networks)
+}
+
+/// For the VMs that the caller may see.
+fn recoveries(call: &Call, state: &PoolState) -> Vec<RecoveryView> {
+    let recoveries = state.vms.values().filter(|vm| call.sees(state, vm.id)).map(|vm| {
+        let VmView { uuid, name, backup_state, last_backup, boot_proof, last_proven_boot, .. } =
+            view::vm_view(state, vm, &BTreeMap::new());
+        RecoveryView { vm: uuid, name, backup_state, last_backup, boot_proof, last_proven_boot }
+    });
+    recoveries.collect()
 }
 
 /// Names only VMs that notice the failure: most networks can fail without harm, and a pool has many. `None`: it is no network, or one that the
