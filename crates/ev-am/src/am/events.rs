@@ -293,20 +293,11 @@ impl Am {
             AmCall::Measure(order) => self.begin_measurement(order),
             AmCall::Measurement => self.measurement_outcome(),
             AmCall::Revert => self.revert().await,
-            AmCall::Snapshot { id, hosts, no_freeze } => {
-                self.take_snapshot(id, &hosts, !no_freeze, answer);
-                return Stay::Yes;
-            }
-            AmCall::SnapshotDelete { id } => {
-                self.delete_snapshot(id, answer);
-                return Stay::Yes;
-            }
-            AmCall::SnapshotRestore { id } => {
-                self.restore_snapshot(id, answer);
-                return Stay::Yes;
-            }
-            AmCall::SnapshotPrepare { id } => {
-                self.prepare_restore(id, answer);
+            call @ (AmCall::Snapshot { .. }
+            | AmCall::SnapshotDelete { .. }
+            | AmCall::SnapshotRestore { .. }
+            | AmCall::SnapshotPrepare { .. }) => {
+                self.on_snapshot_call(call, answer);
                 return Stay::Yes;
             }
             AmCall::Device(order) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ev_core::authority::Power;
 use ev_core::ids::{HostId, SnapshotId};
 use ev_core::mirror::Required;
-use ev_wire::am::AmAnswer;
+use ev_wire::am::{AmAnswer, AmCall};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -17,7 +17,17 @@ use crate::snapshots::{Taking, Work, take_here};
 type Caller = oneshot::Sender<AmAnswer>;
 
 impl Am {
-    pub(super) fn take_snapshot(&mut self, id: SnapshotId, hosts: &BTreeSet<HostId>, freezes: bool, caller: Caller) {
+    pub(super) fn on_snapshot_call(&mut self, call: AmCall, caller: Caller) {
+        match call {
+            AmCall::Snapshot { id, hosts, no_freeze } => self.take_snapshot(id, &hosts, !no_freeze, caller),
+            AmCall::SnapshotDelete { id } => self.delete_snapshot(id, caller),
+            AmCall::SnapshotRestore { id } => self.restore_snapshot(id, caller),
+            AmCall::SnapshotPrepare { id } => self.prepare_restore(id, caller),
+            _ => refuse(caller, "this request is not about a snapshot".to_owned()),
+        }
+    }
+
+    fn take_snapshot(&mut self, id: SnapshotId, hosts: &BTreeSet<HostId>, freezes: bool, caller: Caller) {
         if let Some(work) = self.snapshots.taking.as_ref().filter(|work| work.is_for(id)) {
             return work.answer(caller);
         }
@@ -62,14 +72,14 @@ impl Am {
         Ok(take_here(id, disks, not_quiesced).boxed())
     }
 
-    pub(super) fn delete_snapshot(&mut self, id: SnapshotId, caller: Caller) {
+    fn delete_snapshot(&mut self, id: SnapshotId, caller: Caller) {
         let work = self.snapshots.delete(id);
         tokio::task::spawn_blocking(move || {
             let _ = caller.send(work().map_or_else(AmAnswer::Refused, |()| AmAnswer::Done));
         });
     }
 
-    pub(super) fn prepare_restore(&mut self, id: Option<SnapshotId>, caller: Caller) {
+    fn prepare_restore(&mut self, id: Option<SnapshotId>, caller: Caller) {
         // The files belong to that work now. Its caller repeats both requests if it has lost the answer.
         if self.snapshots.restoring.as_ref().is_some_and(Work::is_under_way) {
             return drop(caller.send(AmAnswer::Done));
@@ -91,7 +101,7 @@ impl Am {
         }
     }
 
-    pub(super) fn restore_snapshot(&mut self, id: SnapshotId, caller: Caller) {
+    fn restore_snapshot(&mut self, id: SnapshotId, caller: Caller) {
         let under_way = self.snapshots.restoring.as_ref().filter(|work| work.is_under_way());
         match under_way {
             Some(work) if work.is_for(id) => work.answer(caller),
