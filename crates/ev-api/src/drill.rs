@@ -191,3 +191,17 @@ impl From<Verdict> for DrillVerdict {
         }
     }
 }
+
+#[cfg(test)]
+mod saved_tests {
+    use super::*;
+
+    #[test]
+    fn a_report_that_release_0_2_has_written_is_read() {
+        let json = include_str!(
+            "../../../tests/compat/cae0c16/drills/2090acab5fe8191901b56197f05a9db6305f4901f4a7e6db844b25acd66764b5"
+        );
+        let report = serde_json::to_value(serde_json::from_str::<DrillReport>(json).unwrap()).unwrap();
+        assert_eq!((&report["passed"], &report["findings"][0]["verdict"]), (&false.into(), &"kept".into()));
+    }
+}
