@@ -89,11 +89,8 @@ enum Depth {
     Locked,
 }
 
-/// [`Restic::run`] never interrupts a command with the argument `check`, so a shell adds that word. restic would try to read
-/// a bad file for 15 minutes, and the work would stall before its repair.
 fn run_check(restic: &Restic, options: &[&str]) -> (Result<()>, String) {
-    let wrapper = ["sh", "-c", "exec \"$@\" check", "sh"];
-    restic.run(restic.command(&restic.cache, &wrapper, &[&["--quiet"], options].concat()), |_| Ok(()))
+    restic.run(restic.command(&restic.cache, &[], &[&["check", "--quiet"], options].concat()), |_| Ok(()))
 }
 
 /// One reading, with an empty cache. `None`: all is sound.

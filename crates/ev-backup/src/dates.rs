@@ -1,19 +1,17 @@
 //! Converts between Unix time and restic's dates.
 
-use crate::failure::{Context, Result};
-use crate::watchdog;
+use jiff::Timestamp;
 
-fn date(of: &str, format: &str) -> Option<String> {
-    let output = watchdog::command("date").args(["--utc", &format!("--date={of}"), format]).output().ok()?;
-    Some(String::from_utf8(output.stdout).ok()?.trim().to_owned()).filter(|_| output.status.success())
-}
+use crate::failure::{Context, Result};
 
 /// Reads the time of a snapshot.
 pub fn unix_ms(time: &str) -> Option<u64> {
-    date(time, "+%s%3N")?.parse().ok()
+    time.parse::<Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
 
 /// The value of `restic backup --time`, in UTC.
 pub fn for_restic(unix_ms: u64) -> Result<String> {
-    date(&format!("@{}", unix_ms / 1000), "+%F %T").ok_or("`date` has failed").context("write the time of the backup")
+    let action = "write the time of the backup";
+    let time = Timestamp::from_millisecond(unix_ms.try_into().context(action)?).context(action)?;
+    Ok(time.strftime("%F %T").to_string())
 }

@@ -132,11 +132,7 @@ impl Restic {
             Err(failure) => return (Err(failure), String::new()),
         };
         let (mut output, errors) = child.stdout.take().zip(child.stderr.take()).expect("both are pipes");
-        // A check must go on after the first damage, to find all of it.
-        let is_patient = command.get_args().any(|argument| argument == "check");
-        let must_end = move |line: &str| {
-            !is_patient && (is_hopeless(line) || line.contains("retrying") && line.contains(LINK_REFUSED))
-        };
+        let must_end = |line: &str| is_hopeless(line) || (line.contains("retrying") && line.contains(LINK_REFUSED));
         let listener = std::thread::spawn(move || listen(errors, must_end));
         let outcome = read(&mut output);
         let has_refused = outcome.is_err() && output.read(&mut [0]).is_ok_and(|bytes| bytes > 0);
