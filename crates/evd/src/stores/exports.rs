@@ -224,6 +224,7 @@ mod tests {
                 object: "web01".to_owned(),
                 by: None,
                 begun_unix_ms: 0,
+                is_cancelled: false,
                 is_begun: false,
                 end: is_done.map(|is_done| JobEnd { unix_ms: 0, is_done, text: String::new(), replaced_by: None }),
             }

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
-use ev_backup::order::{Answer, Base, Failure, Order, Said, Target, Work};
+use ev_backup::order::{Answer, Base, Cause, Failure, Order, Said, Target, Work};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::{SnapshotId, VmId};
 use ev_core::pool::{BackupAccess, BackupId};
 use ev_core::size::DiskSize;
@@ -38,7 +39,18 @@ const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 const TAR: &str = "files.tar";
 
 pub fn ask(call: &Call, order: &BackupOrder) -> Result<Said, ApiError> {
-    ask_into(call, order, call.app.backups.folder(order.scope))
+    let mut said = ask_into(call, order, call.app.backups.folder(order.scope))?;
+    // A pool master of release 0.2 can't read the other causes, and would take this host for silent.
+    if let Said::Failed(Failure { cause, .. }) = &mut said
+        && call.state().features < FeatureLevel::SAFE_BACKUPS
+        && !matches!(
+            cause,
+            Cause::NoRepository | Cause::WrongKey | Cause::Stalled | Cause::Full | Cause::Damaged | Cause::Busy
+        )
+    {
+        *cause = Cause::Other;
+    }
+    Ok(said)
 }
 
 /// The same with the folder that gets fetched disks.
@@ -192,7 +204,17 @@ impl Worker {
         let config = self.prepare(id, folder).await?.config;
         let mut wanted = disks(&config, folder);
         wanted.extend(boot_files(&config).into_iter().map(|(name, _)| (name.to_owned(), folder.join(name))));
-        self.run_with_room(Work::Restore { id: id.to_string(), files: wanted }, folder).await?;
+        let restored = self.run_with_room(Work::Restore { id: id.to_string(), files: wanted }, folder).await?;
+        // Without its seal, only the description of a backup of release 0.2 has the sizes.
+        let Answer::Described { files: sizes, .. } = restored else {
+            return Err(failure("the restore names no files"));
+        };
+        if let Some((place, _)) =
+            config.all_disks().find(|(place, disk)| sizes.get(&disk_name(*place)) != Some(&disk.size_bytes))
+        {
+            let text = format!("disk {place} in backup {} has another size than the VM's disk had", id.short());
+            return Err(Failure { cause: Cause::Damaged, text });
+        }
         for (name, file) in boot_files(&config) {
             let (library, path, blake3) = (self.app.library.clone(), folder.join(name), file.blake3.clone());
             blocking(move || move_to_library(&library, &path, &blake3)).await?;
