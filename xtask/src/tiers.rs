@@ -4,7 +4,7 @@
 //! list only if its kind of fault is not in it yet: the run must end within 90 minutes on a machine that is four times slower than usual.
 
 /// What the scenario covers, and the name of its test below `tests/tests/scenarios/`.
-const EACH_CHANGE: [(&str, &str); 25] = [
+const EACH_CHANGE: [(&str, &str); 26] = [
     ("Level 1, a dead host", "level1_failover::a_level_1_guest_is_restarted_on_the_other_host"),
     (
         "Level 2, a dead host",
@@ -18,6 +18,7 @@ const EACH_CHANGE: [(&str, &str); 25] = [
     ("storage in an older state", "set_back::a_replica_that_was_set_back_is_not_served_and_is_copied_anew"),
     ("snapshots", "snapshots::a_snapshot_is_the_same_on_both_hosts_and_the_guest_goes_back_to_it"),
     ("backups", "backups::a_backup_reads_little_after_a_takeover_and_is_restored_in_both_ways"),
+    ("a lost last replica", "backups::restores::a_backup_is_restored_over_a_vm_whose_files_are_damaged_or_gone"),
     ("cut networks", "networks::all_networks_between_the_hosts_cut_leave_one_owner_that_goes_on"),
     ("a power failure of both hosts", "hosts::both_hosts_killed_at_once_come_back_by_themselves_with_everything"),
     ("a frozen host", "hosts::a_host_frozen_past_its_lease_does_no_harm_when_it_thaws"),
@@ -64,7 +65,19 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 const LONG: &str = "binary(scenarios) & test(/^(busy|packages|setup|upgrades)::|each_of_twenty_snapshots|^backups::(series|database)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 18] = [
+const SLOW_TESTS: [&str; 30] = [
+    "each_damage_of_each_file_costs_only_the_backups_that_plain_restic_loses",
+    "closed_connections_are_no_damage_and_never_shorten_the_list",
+    "an_append_only_server_works_beside_a_bad_snapshot_file_and_keeps_the_old_key",
+    "a_new_pool_lists_3000_distant_backups_and_restores_the_newest_within_five_minutes",
+    "a_backup_is_whole_although_its_lock_is_removed_and_its_data_is_pruned",
+    "an_unreadable_lock_delays_backups_only_until_it_is_stale",
+    "a_bad_snapshot_file_stops_no_restore_backup_or_deletion_and_a_check_puts_it_aside",
+    "an_nfs_share_is_a_target_and_holds_nothing_up_when_it_hangs",
+    "an_smb_share_is_a_target_and_holds_nothing_up_when_it_hangs",
+    "an_s3_server_with_virtual_hosts_is_reached_through_a_proxy",
+    "a_rest_server_with_a_certificate_of_the_system_is_reached_through_each_kind_of_proxy",
+    "the_settings_of_roots_ssh_apply_but_its_keys_only_to_a_target_without_a_key",
     "the_last_whole_backup_is_not_deleted_although_all_newer_ones_look_good",
     "the_backup_after_a_failed_restore_is_whole_without_a_check_by_hand",
     "each_of_100_backups_restores_although_the_program_is_killed",
@@ -133,7 +146,13 @@ mod tests {
         }
         let of = |name: &str| fs::read_to_string(workspace().join("crates").join(name)).expect("the tests are there");
         let files = [
+            "ev-backup/tests/backups/bad_files.rs",
+            "ev-backup/tests/backups/distance.rs",
+            "ev-backup/tests/backups/each_file.rs",
             "ev-backup/tests/backups/faults.rs",
+            "ev-backup/tests/backups/locks.rs",
+            "ev-backup/tests/backups/tools/shares.rs",
+            "ev-backup/tests/backups/tools/web.rs",
             "ev-backup/tests/backups/tools.rs",
             "ev-vm/tests/checkpoint.rs",
             "ev-vm/tests/clock.rs",

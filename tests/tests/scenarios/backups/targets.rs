@@ -203,5 +203,6 @@ fn a_new_pool_gets_the_users_receivers_schedules_and_networks_of_the_lost_one() 
     };
     assert!(signs_in(PASSWORD) && !signs_in("another one"));
     pool.ok("h1", &["notify-test"]);
-    assert!(server.messages().concat().contains("This is a test"), "{:?}", server.messages());
+    // The server checks the signature of each message.
+    assert!(server.messages().concat().contains("evenkeel.test"), "{:?}", server.messages());
 }
