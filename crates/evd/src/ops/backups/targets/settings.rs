@@ -1,5 +1,7 @@
 //! Checks the settings that a caller gives a target, and seals their secrets.
 
+use std::path::{Path, PathBuf};
+
 use axum::http::Uri;
 use ev_api::backup::BackupTargetSet;
 use ev_api::{ApiError, ErrorCode};
@@ -42,6 +44,22 @@ fn invalid(error: &LocationError) -> ApiError {
 /// The location of a target that the pool has accepted.
 pub fn location_of(access: &BackupAccess) -> Result<Location, ApiError> {
     Location::parse_stored(&access.location).map_err(|error| invalid(&error))
+}
+
+/// Release 0.2 took `//mnt/nas` for a folder, and `s3://minio/vms` for a server. They keep that meaning where it exists.
+async fn with_meaning_of_0_2(typed: String) -> String {
+    let (Err(LocationError::Ambiguous(_)), Ok(old)) = (Location::parse(&typed), Location::parse_stored(&typed)) else {
+        return typed;
+    };
+    let exists = match old.kind() {
+        Kind::Folder => {
+            let top: PathBuf = Path::new(old.path()).components().take(2).collect();
+            tokio::fs::metadata(top).await.is_ok_and(|top| top.is_dir())
+        }
+        Kind::S3 => tokio::net::lookup_host((old.host(), 0)).await.is_ok(),
+        Kind::Nfs | Kind::Smb | Kind::Sftp | Kind::Rest => false,
+    };
+    if exists { old.to_string() } else { typed }
 }
 
 /// The text to store. Another spelling of the old location is no new place.
@@ -101,8 +119,12 @@ pub async fn changed(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Re
     let text = |given: Option<String>| given.as_deref().map(plain).transpose();
     let sealed =
         |given: Option<String>, old: Option<&Sealed>| text(given)?.map(|text| reseal(call, &text, old)).transpose();
+    let typed = match text(how.location)? {
+        Some(typed) => Some(with_meaning_of_0_2(typed).await),
+        None => None,
+    };
     let mut new = BackupAccess {
-        location: location(&old.location, text(how.location)?)?,
+        location: location(&old.location, typed)?,
         key: sealed(how.key.clone(), Some(&old.key))?.unwrap_or_else(|| old.key.clone()),
         user: text(how.user)?.or_else(|| old.user.clone()),
         trust: text(how.trust)?.or_else(|| old.trust.clone()),
@@ -155,6 +177,15 @@ mod tests {
         for typed in [None, Some("/mnt/nas/"), Some("/mnt/nas")] {
             assert_eq!(location("/mnt/nas/", typed.map(str::to_owned)).unwrap(), "/mnt/nas/");
         }
+    }
+
+    #[tokio::test]
+    async fn a_spelling_of_release_0_2_works_where_its_place_exists() {
+        let stored = async |typed: &str| location("", Some(with_meaning_of_0_2(typed.to_owned()).await));
+        assert_eq!(stored("//var/backups").await.unwrap(), "/var/backups");
+        let server = Location::parse(&stored("s3://localhost/vms").await.unwrap()).unwrap();
+        assert_eq!((server.host(), server.path()), ("localhost", "vms"));
+        assert!(format!("{:?}", stored("//some-nas/backups").await.unwrap_err()).contains("smb://some-nas/backups"));
     }
 
     #[test]
