@@ -68,7 +68,8 @@ impl<'a> Site<'a> {
         let folder = self.lab.outside("backups");
         fs::create_dir_all(&folder).expect("a folder");
         let [target, key] = ["nas", "key"].map(|name| folder.join(name).display().to_string());
-        fs::write(&key, self.pool.ok("h1", &["backup-target-add", "nas", &target])).expect("there is room");
+        fs::write(&key, self.pool.ok("h1", &["backup-target-add", "nas", &target, "--allow-local"]))
+            .expect("there is room");
         self.pool.ok("h1", &["backup-key-confirm", "nas", "--key-file", &key]);
     }
 
