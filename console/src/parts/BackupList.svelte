@@ -140,7 +140,11 @@
 {#if chosen}
   {@const { what, backup } = chosen}
   {#if what === "over"}
-    <Ask title="Go back to the backup {short(backup)}?" choices={hasLostDisk(backup) ? [over(backup), overLost(backup)] : [over(backup)]} {close} />
+    <Ask
+      title="Go back to the backup {short(backup)}?"
+      choices={hasLostDisk(backup) ? [over(backup), overLost(backup)] : [over(backup)]}
+      {close}
+    />
   {:else if what === "delete"}
     <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
   {:else}
