@@ -81,8 +81,10 @@ pub fn choose_sound_file(restic: &Restic) -> bool {
     })
 }
 
-pub fn with_advice(Failure { cause, text }: Failure) -> Failure {
+/// The pool would blame damage on the backup that it was reading, so the cause becomes an unreadable file.
+pub fn with_advice(Failure { text, .. }: Failure) -> Failure {
     let cure =
         "`sha256sum` of a sound file there prints its name. Put back a copy, or move the file away if it is a spare";
-    Failure { cause, text: format!("a file in the target's folder `keys` is damaged or unreadable. {cure}: {text}") }
+    let text = format!("a file in the target's folder `keys` is damaged or unreadable. {cure}: {text}");
+    Failure { cause: Cause::Unreadable, text }
 }

@@ -72,6 +72,13 @@ fn name_cause(restic: &Restic, failure: Failure) -> Failure {
     let room = rustix::fs::statvfs(&restic.cache).map(|found| found.f_bavail.saturating_mul(found.f_frsize));
     if is_bad_key(&failure) {
         keys::with_advice(failure)
+    } else if failure.cause == Cause::Damaged
+        && let Err(closed) = restic.text(&["cat", "config", "--no-lock"])
+    {
+        // No single backup is to blame if the repository does not open.
+        let cure = "If its file `config` or a file in `keys` is damaged, put back a copy";
+        let text = format!("the target's repository does not open. {cure}: {}", closed.text);
+        Failure { cause: Cause::Unreadable, text }
     } else if failure.cause == Cause::Full && room.is_ok_and(|bytes| bytes < CACHE_ROOM_MIN_BYTES) {
         let text = format!("this host has no room in {}: {}", restic.cache.display(), failure.text);
         Failure { cause: Cause::HostFull, text }

@@ -44,7 +44,8 @@ pub fn with_advice(failure: Failure) -> Failure {
         return failure;
     }
     let cure = "On the target's server, run `restic rebuild-index`. No backup is lost by that";
-    Failure { text: format!("an index file is bad, and could not be replaced. {cure}: {}", failure.text), ..failure }
+    let text = format!("an index file is bad, and could not be replaced. {cure}: {}", failure.text);
+    Failure { cause: Cause::Unreadable, text }
 }
 
 fn rebuild_index(restic: &Restic) -> Result<()> {

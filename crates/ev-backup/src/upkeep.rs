@@ -7,7 +7,7 @@ use ev_backup::order::{Cause, Failure};
 
 use crate::catalog::{self, Catalog, tag};
 use crate::check::{self, Report};
-use crate::failure::{Context, Result, fail, is_bad_file};
+use crate::failure::{Context, Result, fail, is_bad_file, is_bad_index};
 use crate::locks::{self, Locking};
 use crate::restic::Restic;
 use crate::{cache, listing, repair, reserve, retention, store};
@@ -95,16 +95,24 @@ pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
         }
         return Ok(());
     };
-    let (mut verdict, mut report, mut bad_snapshots) = (first.failure.clone(), first, BTreeMap::new());
-    let mut has_lost_data = false;
+    let (verdict, mut report, mut bad_snapshots) = (first.failure.clone(), first, BTreeMap::new());
+    let (mut has_lost_data, mut has_mended, mut is_only_index) = (false, true, true);
     for _ in 0..REPAIRS_MAX {
         if report.has_bad_snapshots {
             bad_snapshots.extend(repair::snapshots(restic)?);
         }
         let is_mended = report.is_only_about_snapshots() || mend(restic, &report);
+        has_mended &= is_mended;
+        is_only_index &=
+            is_mended && report.packs.is_empty() && !report.has_bad_snapshots && is_bad_index(&report.failure);
         // Backups that use a pack which is put aside are damaged, whatever was wrong with the pack.
         has_lost_data |= report.has_other_errors && report.failure.cause == Cause::Damaged;
         has_lost_data |= is_mended && !report.packs.is_empty();
+        // Only a further check tells a lost index from lost data.
+        if is_only_index && matches!(check::confirmed(restic, percent), Ok(None)) {
+            let result = "the check has rebuilt the target's bad index, and has found no lost data. Repeat the check";
+            return fail(Cause::Unreadable, format!("{result}: {}", verdict.text));
+        }
         if !is_mended || report.is_complete || bad_snapshots.values().any(|is_aside| !is_aside) {
             break;
         }
@@ -114,8 +122,8 @@ pub fn verify(restic: &Restic, percent: u8) -> Result<()> {
     }
     // Snapshot files that stay would fail each check. As damage, they would stop the pool's deletions.
     let is_damaged = has_lost_data || bad_snapshots.values().any(|is_aside| *is_aside);
-    verdict.cause = if is_damaged { Cause::Damaged } else { Cause::Unreadable };
-    let Failure { cause, text } = repair::with_advice(verdict);
+    let cause = if is_damaged { Cause::Damaged } else { Cause::Unreadable };
+    let text = if has_mended { verdict } else { repair::with_advice(verdict) }.text;
     fail(cause, format!("{}{text}", about_snapshots(&bad_snapshots)))
 }
 

@@ -141,6 +141,30 @@ fn a_bad_index_file_is_replaced_by_a_restore_or_a_new_backup() {
 }
 
 #[test]
+fn a_bad_file_of_the_whole_target_is_not_blamed_on_a_backup() {
+    with_two(|place| {
+        for (file, bytes) in [("config", 0), ("config", 50), ("keys/*", 50)] {
+            shell(&format!("cp -a repository sound; truncate -s {bytes} repository/{file}"));
+            let refusal = place.restore(1).unwrap_err();
+            assert_eq!(refusal.cause, Cause::Unreadable, "{file}: {refusal:?}");
+            shell("rm -r repository; mv sound repository");
+        }
+    });
+}
+
+#[test]
+fn a_check_that_has_replaced_a_bad_index_reports_no_lost_data() {
+    with_two(|place| {
+        for damage in ["truncate -s 100 $(ls -d repository/index/* | head -1)", "rm repository/index/*"] {
+            shell(damage);
+            let report = place.run(Work::Verify { percent: 100 }).unwrap_err();
+            assert!(report.cause == Cause::Unreadable && report.text.contains("has rebuilt"), "{report:?}");
+            place.run(Work::Verify { percent: 100 }).unwrap();
+        }
+    });
+}
+
+#[test]
 fn a_folder_of_snapshots_that_cannot_be_listed_is_not_an_empty_list() {
     with_two(|place| {
         shell("mv repository/snapshots snapshots; touch repository/snapshots");

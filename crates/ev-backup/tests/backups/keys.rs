@@ -44,7 +44,7 @@ fn a_damaged_key_file_matters_only_if_no_other_one_has_the_key() {
         shell("mv repository/keys sound; mkdir repository/keys");
         shell(&format!("touch repository/keys/{}", "0".repeat(64)));
         let refusal = place.run(Work::List).unwrap_err();
-        assert!(refusal.cause == Cause::Damaged && refusal.text.contains("folder `keys`"), "{refusal:?}");
+        assert!(refusal.cause == Cause::Unreadable && refusal.text.contains("folder `keys`"), "{refusal:?}");
         shell("cp sound/* repository/keys; if restic cat config; then false; fi");
         place.store().unwrap();
         place.restore(1).unwrap();
