@@ -23,7 +23,8 @@ const FORK_ACTION: &str = "decide which host has the right data. On the other on
                            --end-pool and ev host-join. It keeps its disks, and ev alert-list then says how to use them";
 const DRIVE_ACTION: &str = "if the drive is too hot, repair the cooling. Otherwise take the host out of service (ev \
                             host-maintenance), and replace the drive";
-const DAMAGE_ACTION: &str = "check the target's drives, make new backups (ev vm-backup), and delete the damaged ones";
+const DAMAGE_ACTION: &str = "check the target's drives, and make new backups (ev vm-backup). Try to restore each damaged backup \
+                             as a new VM, and delete it only if that fails or you do not need it";
 const DELETION_ACTION: &str = "let the hosts delete files in the target, or keep more backups (ev schedule-set)";
 const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
 const FETCH_ACTION: &str =

@@ -78,8 +78,9 @@ fn newest<'a>(
 fn doubts(state: &PoolState, target: &str) -> Vec<String> {
     let last = state.last_good_backups_in(target);
     let bare = state.backups.values().filter(|backup| backup.target == target && !last.contains_key(&backup.vm));
-    let bare: BTreeSet<String> =
-        bare.map(|one| format!("{} is left out: it has no good backup", one.vm_name)).collect();
+    let bare: BTreeSet<String> = bare
+        .map(|one| format!("{} is left out: it has no good backup. Try its damaged ones: ev backup-list", one.vm_name))
+        .collect();
     let unreadable = state.backup_targets.get(target).map(|known| known.list.unreadable).filter(|count| *count > 0);
     let unreadable = unreadable
         .map(|count| format!("files in {target} that can't be read: {count}. They can belong to newer backups"));
@@ -105,7 +106,11 @@ pub async fn begin_all(call: &Call, target: &str, which: BackupsChosen) -> Resul
         }
         if state.has_newer_backup(backup) && (pool.is_none() || backup.pool.as_deref() != pool) {
             let doubt = "is not the newest, which is damaged or being deleted";
-            all.notes.push(format!("backup {} of {} {doubt}: see ev backup-list", id.short(), backup.vm_name));
+            all.notes.push(format!(
+                "backup {} of {} {doubt}: see ev backup-list, and try that one too",
+                id.short(),
+                backup.vm_name
+            ));
         }
         if placement::least_used(&call.member, &state, &used).is_none() {
             used.clear();
