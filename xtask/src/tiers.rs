@@ -65,7 +65,14 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 const LONG: &str = "binary(scenarios) & test(/^(busy|packages|setup|upgrades)::|each_of_twenty_snapshots|^backups::(series|database)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 30] = [
+const SLOW_TESTS: [&str; 37] = [
+    "only_the_new_key_opens_the_target_although_its_replacement_is_cut_off_and_repeated",
+    "the_cache_hides_no_loss_from_a_restore_a_proof_or_a_new_backup",
+    "a_new_backup_does_not_build_on_a_pack_that_the_target_has_lost",
+    "damage_in_the_cache_is_not_blamed_on_the_target",
+    "restic_forget_by_days_keeps_whole_backups_of_each_vm",
+    "the_lock_of_a_program_that_was_killed_on_this_host_is_removed_at_once",
+    "a_check_that_has_replaced_a_bad_index_reports_no_lost_data",
     "each_damage_of_each_file_costs_only_the_backups_that_plain_restic_loses",
     "closed_connections_are_no_damage_and_never_shorten_the_list",
     "an_append_only_server_works_beside_a_bad_snapshot_file_and_keeps_the_old_key",
@@ -150,7 +157,9 @@ mod tests {
             "ev-backup/tests/backups/distance.rs",
             "ev-backup/tests/backups/each_file.rs",
             "ev-backup/tests/backups/faults.rs",
+            "ev-backup/tests/backups/keys.rs",
             "ev-backup/tests/backups/locks.rs",
+            "ev-backup/tests/backups/plain_restic.rs",
             "ev-backup/tests/backups/tools/shares.rs",
             "ev-backup/tests/backups/tools/web.rs",
             "ev-backup/tests/backups/tools.rs",

@@ -20,7 +20,8 @@ const API: &str = include_str!("../../../crates/ev-api/openapi.json");
 fn is_known(command: &str, flag: Option<&str>) -> bool {
     let mut words = command.split(' ');
     let mut program = Command::new(programs().join(words.next().unwrap()));
-    let output = program.args(words).args(flag).arg("--help").stdin(Stdio::null()).output().unwrap();
+    let help = (command != "ev help").then_some("--help");
+    let output = program.args(words).args(flag).args(help).stdin(Stdio::null()).output().unwrap();
     output.status.success() || String::from_utf8_lossy(&output.stderr).contains("a value is required")
 }
 
