@@ -45,13 +45,17 @@ fn back_up(pool: Pool<'_>, vm: &str) -> BackupView {
     listed(pool).pop().expect("it is listed")
 }
 
-/// Begins a backup, and returns the number of its job when `host` works with the target.
-fn begin_on(pool: Pool<'_>, host: &str) -> String {
+/// Begins a backup, and returns the number of its job when one of `hosts` works with the target.
+fn begin_on(pool: Pool<'_>, hosts: &[&str]) -> String {
     pool.ok("h1", &["vm-backup", "tiny"]);
     eventually("the host to begin", LIMIT, || {
         let job = pool.json::<Vec<JobView>>("h1", &["job-list"]).pop().expect("it is listed");
         assert_eq!(job.state, JobState::UnderWay, "{job:?}");
-        if job.message.starts_with(host) { Ok(job.number.to_string()) } else { Err(job.message) }
+        if hosts.iter().any(|host| job.message.starts_with(host)) {
+            Ok(job.number.to_string())
+        } else {
+            Err(job.message)
+        }
     })
 }
 
@@ -116,11 +120,11 @@ fn each_backup_restores_although_the_working_host_or_the_pool_master_died() {
     let (protected, load) = Protected::tiny(&lab);
     let (pool, mut rounds) = (protected.pool, Vec::new());
     add_target(pool, &lab.outside("backups"));
-    // One of both hosts is the pool master.
-    for (seed, victim, other) in [(1, "h2", "h1"), (2, "h1", "h2")] {
+    // One of both hosts is the pool master. h2 completes the first backup, so it also begins the second one.
+    for (seed, victim, other) in [(1, "h1", "h2"), (2, "h2", "h1")] {
         protected.fill(FIRST_MIB, 16, seed);
         let acknowledged = load.acknowledged();
-        let job = begin_on(pool, "h2");
+        let job = begin_on(pool, &["h2"]);
         lab.kill(victim).expect("dies");
         eventually("the backup", LIMIT, || pool.ev(other, &["job-show", &job, "--wait"]));
         lab.start(victim).expect("starts");
@@ -228,7 +232,7 @@ fn the_guest_does_not_notice_a_wrong_key_or_a_target_that_is_full_stalls_or_lose
     lab.unfill_disk("h2", DiskKind::Further).expect("empties");
 
     lab.hang_disk("h2", DiskKind::Further).expect("hangs");
-    let job = begin_on(pool, "h2");
+    let job = begin_on(pool, &["h2"]);
     load.wait_for_more(500, LIMIT);
     protected.in_sync("h1");
     assert_eq!(listed(pool), [first]);

@@ -18,11 +18,11 @@ fn hash_of_disk(lab: &TestLab, vm: &str) -> u64 {
     hasher.finish()
 }
 
-/// Kills the active host, or else the standby host, while the standby host works on a backup.
+/// Kills the active host, or else the standby host, while one of them works on a backup.
 fn back_up_while_a_host_dies(protected: Protected<'_>, kills_active: bool, after_ms: u64) {
     let active = protected.in_sync("h1").active.expect("it runs");
     let standby = protected.other_than(&active);
-    let job = begin_on(protected.pool, &standby);
+    let job = begin_on(protected.pool, &[&standby, &active]);
     let (victim, other) = if kills_active { (active, standby) } else { (standby, active) };
     std::thread::sleep(std::time::Duration::from_millis(after_ms));
     protected.lab.kill(&victim).expect("dies");
