@@ -111,6 +111,7 @@ fn a_backup_is_whole_although_its_lock_is_removed_and_its_data_is_pruned() {
                 assert_eq!(count("snapshots"), snapshots, "the backup was too quick for this test");
                 shell(&format!("restic unlock --remove-all; restic prune; kill -CONT {program}"));
             });
+            assert!(program.is_none(), "the backup reported no progress, so nothing was pruned");
             let Ok(Answer::Stored { id, .. }) = outcome else { panic!() };
             place.restore_as(&id, 1).unwrap();
             shell(&format!("restic forget {id}"));
