@@ -98,6 +98,8 @@ fn an_unreadable_lock_delays_backups_only_until_it_is_stale() {
 fn a_backup_is_whole_although_its_lock_is_removed_and_its_data_is_pruned() {
     with_place(|mut place| {
         place.begin();
+        // restic 0.14 tries for about a minute to remove a lock that is gone. evd waits for five minutes.
+        place.stall_s *= 5;
         place.write(0, 128 * MIB);
         // First the prune takes packs that the backup has just sent. Then it takes old packs that the backup relies on.
         for sends_data in [true, false] {
