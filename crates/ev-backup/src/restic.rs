@@ -179,8 +179,12 @@ pub fn listen(errors: impl Read, must_end: impl Fn(&str) -> bool) -> (String, bo
     let (mut lines, mut was_interrupted) = (VecDeque::new(), false);
     for line in BufReader::new(errors).split(b'\n').map_while(io::Result::ok) {
         let line = String::from_utf8_lossy(&line).into_owned();
-        let is_backtrace = ["\t/", "\tgithub.", "\truntime/", "github.com/", "main.", "runtime."];
-        if was_interrupted || is_backtrace.iter().any(|start| line.starts_with(start)) {
+        if was_interrupted {
+            continue;
+        }
+        if is_source_line(&line) {
+            // The line before names the function.
+            lines.pop_back();
             continue;
         }
         if must_end(&line) {
@@ -193,8 +197,29 @@ pub fn listen(errors: impl Read, must_end: impl Fn(&str) -> bool) -> (String, bo
     (Vec::from(lines).join("\n"), was_interrupted)
 }
 
+/// Whether a line is the file and line number of a frame in Go's stack trace.
+fn is_source_line(line: &str) -> bool {
+    let place = line.strip_prefix('\t').and_then(|place| place.split(' ').next()?.rsplit_once(':'));
+    place.is_some_and(|(file, number)| {
+        matches!(file.rsplit_once('.'), Some((_, "go" | "s"))) && number.parse::<u32>().is_ok()
+    })
+}
+
 /// The end of a child's messages, as one line.
 pub fn quote(messages: &str) -> String {
     let start = messages.ceil_char_boundary(messages.len().saturating_sub(QUOTED_MAX_BYTES));
     messages[start..].trim().replace(char::is_control, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stack_trace_does_not_push_the_cause_out_of_a_message() {
+        let cause = "Fatal: the real cause\n\tof the failure: 3";
+        let frames = "golang.org/x/sync/errgroup.(*Group).Go.func1\n\tgolang.org/x/sync/errgroup/errgroup.go:78\n\
+                      main.run(0x1)\n\t./cmd/restic/main.go:12 +0x3b\nruntime.goexit\n\truntime/asm_amd64.s:1700\n";
+        assert_eq!(listen(format!("{cause}\n{}", frames.repeat(9)).as_bytes(), |_| false).0, cause);
+    }
 }
