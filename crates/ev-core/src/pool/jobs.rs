@@ -45,6 +45,14 @@ pub struct Job {
     pub end: Option<JobEnd>,
 }
 
+impl Job {
+    /// A job that has not begun, and is about no VM.
+    pub(super) fn new(unix_ms: u64, by: Option<&Author>, kind: JobKind, object: String) -> Self {
+        let by = by.cloned();
+        Self { kind, vm: None, object, by, begun_unix_ms: unix_ms, is_begun: false, is_cancelled: false, end: None }
+    }
+}
+
 /// How a job ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobEnd {
@@ -344,7 +352,7 @@ impl PoolState {
         if matches!(kind, JobKind::Move { .. } | JobKind::Switch { .. }) && by.is_some_and(Author::is_person) {
             self.keep_chosen_host(vm);
         }
-        self.add_job(unix_ms, by.cloned(), vm, kind, is_begun)
+        self.add_job(unix_ms, by, vm, kind, is_begun)
     }
 
     /// Keeps a job for the conversion of an image that `host` has begun. `name` is that of the uploaded file.
@@ -361,32 +369,13 @@ impl PoolState {
         // No VM can have a name with a space. So nobody who may see a single VM only is told of an image whose file has the VM's name.
         let object = format!("image {name}");
         let kind = JobKind::ConvertImage { image, host };
-        let by = by.cloned();
-        Ok(self.keep_job(Job {
-            kind,
-            vm: None,
-            object,
-            by,
-            begun_unix_ms: unix_ms,
-            is_begun: false,
-            is_cancelled: false,
-            end: None,
-        }))
+        Ok(self.keep_job(Job::new(unix_ms, by, kind, object)))
     }
 
     /// Keeps a job for a host or for the pool. The step that ends the work also ends the job.
     pub(super) fn begin_own_job(&mut self, unix_ms: u64, by: Option<&Author>, kind: JobKind, object: String) -> u64 {
-        let (number, by) = (self.number_of_next_job(), by.cloned());
-        self.keep_job(Job {
-            kind,
-            vm: None,
-            object,
-            by,
-            begun_unix_ms: unix_ms,
-            is_begun: true,
-            is_cancelled: false,
-            end: None,
-        });
+        let number = self.number_of_next_job();
+        self.keep_job(Job { is_begun: true, ..Job::new(unix_ms, by, kind, object) });
         number
     }
 
@@ -413,7 +402,7 @@ impl PoolState {
     fn add_job(
         &mut self,
         unix_ms: u64,
-        by: Option<Author>,
+        by: Option<&Author>,
         vm: VmId,
         kind: JobKind,
         is_begun: bool,
@@ -424,16 +413,7 @@ impl PoolState {
         for old in self.jobs.values_mut().filter(|old| old.end.is_none() && old.vm == vm && kind.replaces(&old.kind)) {
             old.end = Some(JobEnd { unix_ms, is_done: false, text: text.clone(), replaced_by: Some(next) });
         }
-        Ok(self.keep_job(Job {
-            kind,
-            vm,
-            object,
-            by,
-            begun_unix_ms: unix_ms,
-            is_begun,
-            is_cancelled: false,
-            end: None,
-        }))
+        Ok(self.keep_job(Job { vm, is_begun, ..Job::new(unix_ms, by, kind, object) }))
     }
 
     fn number_of_next_job(&self) -> u64 {

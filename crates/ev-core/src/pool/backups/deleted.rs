@@ -165,18 +165,9 @@ impl PoolState {
             format!("it is deleted. It stays in {target} for 7 days: ev backup-list --deleted")
         };
         let end = Some(JobEnd { unix_ms, is_done: true, text, replaced_by: None });
-        let (object, by) = (format!("backup target {target}"), by.cloned());
+        let object = format!("backup target {target}");
         let kind = JobKind::BackupWork { target, work: BackupWork::Delete { id, force } };
-        Ok(self.keep_job(Job {
-            kind,
-            vm: None,
-            object,
-            by,
-            begun_unix_ms: unix_ms,
-            is_begun: true,
-            is_cancelled: false,
-            end,
-        }))
+        Ok(self.keep_job(Job { is_begun: true, end, ..Job::new(unix_ms, by, kind, object) }))
     }
 
     pub(super) fn expire_slowly(&mut self, unix_ms: u64, ids: &[BackupId], cause: DeletionCause) {

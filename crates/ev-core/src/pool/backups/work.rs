@@ -156,18 +156,8 @@ impl PoolState {
         if let BackupWork::Over { vm, .. } = work {
             return self.begin_job(unix_ms, by, vm, JobKind::BackupWork { target, work }, None);
         }
-        let (object, by) = (format!("backup target {target}"), by.cloned());
-        let kind = JobKind::BackupWork { target, work };
-        Ok(self.keep_job(Job {
-            kind,
-            vm: None,
-            object,
-            by,
-            begun_unix_ms: unix_ms,
-            is_begun: false,
-            is_cancelled: false,
-            end: None,
-        }))
+        let object = format!("backup target {target}");
+        Ok(self.keep_job(Job::new(unix_ms, by, JobKind::BackupWork { target, work }, object)))
     }
 
     /// The snapshot of a VM that a backup with the disks of `then` becomes.
