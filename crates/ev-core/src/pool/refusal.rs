@@ -67,6 +67,10 @@ pub enum Refusal {
     TargetUnconfirmed(String),
     #[error("the target {0} has no former place: ev backup-target-list --removed shows the names of removed targets")]
     NothingToUndo(String),
+    #[error(
+        "another target is named {0} now: remove it first (ev backup-target-remove {0}). Its backups stay in their place"
+    )]
+    TargetReplaced(String),
     #[error("the pool keeps {0} removed targets, which is its limit: remove this one as root or with a fresh password")]
     TooManyRemovedTargets(usize),
     #[error("there is no user {0}: ev user-list shows them")]

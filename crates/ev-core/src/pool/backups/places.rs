@@ -193,6 +193,9 @@ impl PoolState {
     pub(super) fn undo_target(&mut self, unix_ms: u64, name: &str) -> Result<(), Refusal> {
         let mut name = name.to_owned();
         if let Some(removed) = self.guard.removed.get(&name).cloned() {
+            if self.backup_targets.contains_key(&removed.name) {
+                return Err(Refusal::TargetReplaced(removed.name));
+            }
             self.check_new_backup_target(&removed.name)?;
             let is_same = |(_, other): &(&String, &BackupTarget)| other.repository == removed.target.repository;
             if let Some((other, _)) = self.backup_targets.iter().find(is_same) {

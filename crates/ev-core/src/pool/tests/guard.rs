@@ -205,7 +205,7 @@ fn a_schedule_does_not_follow_the_name_of_its_target_to_another_repository() {
     let mut chosen = state.clone();
     chosen.must(schedule(ScheduleChange::Set { plan: plan(2, 0) }, false, true));
     assert!(begins(&mut chosen) && last_severity(&chosen) == Severity::Warning);
-    state.must_refuse(undo("nas~1"));
+    assert!(state.must_refuse(undo("nas~1")).to_string().contains("ev backup-target-remove nas"));
     state.must(remove("nas", true));
     state.must(undo("nas~1"));
     assert!(begins(&mut state) && alerts(&state).is_empty());
