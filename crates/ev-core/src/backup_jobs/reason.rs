@@ -63,6 +63,8 @@ pub enum Reason {
         "{0}; if the present content of the disks is lost or not needed, restore a backup with --over --give-up-present"
     )]
     PresentNotKept(Box<Self>),
+    #[error("{why}. The fetched disks stay as a snapshot, until you delete it: ev snapshot-delete {vm} {snapshot}")]
+    SnapshotStays { vm: String, snapshot: String, why: Box<Self> },
     #[error("{why}. The disks of {vm} are unchanged, and it can start")]
     Unchanged { vm: String, why: Box<Self> },
     #[error(

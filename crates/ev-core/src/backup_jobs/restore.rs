@@ -50,7 +50,7 @@ enum Stage {
 impl Plan for Restore {
     fn next(&mut self, view: View<'_>, last: Outcome) -> Step {
         let step = match (std::mem::replace(&mut self.stage, Stage::Begin), last) {
-            (Stage::Reverting(revert), last) => return self.revert(view, revert, last),
+            (Stage::Reverting(revert), last) => Ok(self.revert(view, revert, last)),
             (Stage::NotingDamage(reason), _) => Err(reason),
             (_, Err(reason)) => match reason.damage() {
                 None => Err(reason.or_away(view.state, &self.target)),
@@ -65,10 +65,15 @@ impl Plan for Restore {
             }
             (stage, Ok(_)) => self.after(view, &stage),
         };
-        step.unwrap_or_else(|why| match &self.goal {
-            Goal::Over { vm, .. } => Step::fail(super::revert::unchanged(view.state, *vm, why)),
-            _ => Step::fail(why),
-        })
+        let Goal::Over { vm, snapshot, .. } = &self.goal else { return step.unwrap_or_else(Step::fail) };
+        let step = step.unwrap_or_else(|why| Step::fail(super::revert::unchanged(view.state, *vm, why)));
+        match (step, view.state.snapshots.get(snapshot)) {
+            (Step::End(Err(Reason::Unchanged { vm, why })), Some(left)) => {
+                let why = Box::new(Reason::SnapshotStays { vm: vm.clone(), snapshot: left.name.clone(), why });
+                Step::fail(Reason::Unchanged { vm, why })
+            }
+            (step, _) => step,
+        }
     }
 
     fn can_stop(&self) -> bool {

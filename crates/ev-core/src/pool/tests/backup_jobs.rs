@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use uuid::Uuid;
+
 use crate::access::Scope;
 use crate::backup_jobs::{Action, Answer, Cause, Deed, Engine, Fault, Reason, Reply, Task, View, Waiting};
 use crate::features::FeatureLevel;
+use crate::ids::SnapshotId;
 use crate::pool::fixtures::{H1, H2, add_backup, disk_id, protected, upgraded, vm_id};
 use crate::pool::{
-    BackupChange, BackupWork, Command, DeviceWork, Flaw, JobKind, Listing, Outcome, PoolState, Refusal, SettingsPart,
+    BackupChange, BackupWork, Command, Consent, DeviceWork, Flaw, JobKind, Listing, Outcome, PoolState, Refusal,
+    SettingsPart, SnapshotChange,
 };
 use crate::schedules::{Every, Keep, Made, Plan, Run, ScheduleChange, Timing, Work};
 
@@ -70,6 +74,20 @@ fn a_queued_backup_that_is_cancelled_ends_without_a_snapshot_and_a_start_cannot_
     assert_eq!(next(&mut engine, &state, 0, DONE), Action::End(Err(Reason::Cancelled)));
     let number = begin(&mut state, JobKind::Start);
     assert!(matches!(state.must_refuse(Command::JobCancel { number }), Refusal::CannotCancel { .. }));
+}
+
+#[test]
+fn a_failed_restore_names_the_snapshot_that_it_leaves() {
+    let mut state = upgraded(protected());
+    let (id, vm, snapshot) = (add_backup(&mut state, 1, "nas", 0, None), vm_id(1), SnapshotId(Uuid::from_u128(7)));
+    let config = Box::new(state.vms[&vm].config.clone());
+    let change = SnapshotChange::Restored { vm, name: "backup-7".to_owned(), host: H1, unix_ms: 0, config };
+    state.must(Command::Snapshot { id: snapshot, change });
+    let work = BackupWork::Over { id, host: H1, vm, snapshot, consent: Consent::default() };
+    let mut engine = Engine::of_job(7, Some(vm), &JobKind::BackupWork { target: "nas".to_owned(), work }).unwrap();
+    assert!(matches!(next(&mut engine, &state, 0, DONE), Action::Order { task: Task::Place { .. }, .. }));
+    let Action::End(Err(why)) = next(&mut engine, &state, 0, failed(Cause::Other)) else { panic!("it continues") };
+    assert!(why.to_string().contains(&format!("ev snapshot-delete {} backup-7", state.vms[&vm].name)), "{why}");
 }
 
 #[test]
