@@ -41,7 +41,7 @@ pub enum Failure {
     #[error("{message}")]
     Local { code: u8, message: String, hint: Option<String> },
     #[error("not done after {seconds} s: {what}")]
-    TimedOut { what: String, seconds: u64 },
+    TimedOut { what: String, seconds: u64, hint: String },
 }
 
 impl Failure {
@@ -83,7 +83,7 @@ fn hint_for(error: &ApiError) -> Option<String> {
 fn code_and_hint(failure: &Failure) -> (u8, Option<String>) {
     match failure {
         Failure::Local { code, hint, .. } => (*code, hint.clone()),
-        Failure::TimedOut { .. } => (TIMED_OUT, Some("it may still be done later: look at it with ev vm-show".into())),
+        Failure::TimedOut { hint, .. } => (TIMED_OUT, Some(hint.clone())),
         Failure::Client(ClientError::Api(error)) => {
             let code = match error.error {
                 ErrorCode::NotFound => NOT_FOUND,

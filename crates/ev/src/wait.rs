@@ -35,7 +35,8 @@ pub async fn until(
             Err(error) => return Err(error.into()),
         }
         if start.elapsed() >= Duration::from_secs(wait.timeout) {
-            return Err(Failure::TimedOut { what: what.to_owned(), seconds: wait.timeout });
+            let hint = "it may still be done later: look at it with ev vm-show".to_owned();
+            return Err(Failure::TimedOut { what: what.to_owned(), seconds: wait.timeout, hint });
         }
         tokio::time::sleep(INTERVAL).await;
     }

@@ -108,7 +108,8 @@ async fn part(client: &Client, member: &str, past_s: u64, bar: &ProgressBar) -> 
         }
         Ok(part)
     };
-    let late = Failure::TimedOut { what: format!("the part of {member}"), seconds: PART_TIMEOUT.as_secs() };
+    let hint = "repeat the command".to_owned();
+    let late = Failure::TimedOut { what: format!("the part of {member}"), seconds: PART_TIMEOUT.as_secs(), hint };
     tokio::time::timeout(PART_TIMEOUT, receive).await.unwrap_or(Err(late))
 }
 

@@ -135,7 +135,12 @@ pub async fn watch(
             Err(error) => return Err(error.into()),
         }
         if start.elapsed() >= Duration::from_secs(wait.timeout) {
-            return Err(Failure::TimedOut { what: format!("job {number}, which continues"), seconds: wait.timeout });
+            let hint = format!("ev job-list shows what it waits for. To wait again: ev job-show {number} --wait");
+            return Err(Failure::TimedOut {
+                what: format!("job {number}, which continues"),
+                seconds: wait.timeout,
+                hint,
+            });
         }
         tokio::time::sleep(INTERVAL).await;
     }

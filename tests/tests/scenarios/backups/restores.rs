@@ -178,6 +178,7 @@ fn a_stalled_restore_holds_its_vm_but_no_other_target_and_can_be_cancelled() {
     pool.ok("h1", &["backup-restore", &id, "--over"]);
     let restore = working_job(pool);
     refusal(pool, &["vm-start", "a"], &format!("ev job-cancel {restore}"));
+    refusal(pool, &["job-show", &restore, "--wait", "--timeout", "1"], &format!("ev job-show {restore} --wait"));
     pool.ok("h1", &["vm-backup", "b", "--to", "usb", "--wait", "--timeout", "120"]);
     for job in [backup, restore] {
         pool.ok("h1", &["job-cancel", &job, "--wait", "--timeout", "30"]);
