@@ -221,7 +221,12 @@ impl<'a> Sent<'a> {
                 jobs::Cause::Other
             }
         };
-        let error = Fault { host: self.call.state().member_name(self.host), failure: Some(failure) }.into();
+        let mut error: ApiError =
+            Fault { host: self.call.state().member_name(self.host), failure: Some(failure) }.into();
+        if cause == jobs::Cause::Damaged && matches!(self.order.task, BackupTask::Plain(Work::Verify { .. })) {
+            error = error
+                .hint("make a new backup of each VM. ev backup-list shows the backups, and ev alert-list says more");
+        }
         jobs::Fault { cause, ..fault_of(error) }
     }
 }
