@@ -222,6 +222,9 @@ pub struct BackupsRestoring {
     pub jobs: Vec<u64>,
     /// Names each VM that is left out.
     pub notes: Vec<String>,
+    /// The VMs that the pool lacks and that have only damaged backups. No job restores them.
+    #[serde(default)]
+    pub without_good_backup: Vec<String>,
 }
 
 /// Files of the guest in a backup.

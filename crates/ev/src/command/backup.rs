@@ -198,7 +198,15 @@ async fn restore_all(
         eprintln!("{}: {}", job.what, plain(&job.message));
         failed += usize::from(outcome(&job).is_err());
     }
-    if failed == 0 { Ok(()) } else { Err(Failure::local(format!("restores that have failed: {failed}"))) }
+    if failed > 0 {
+        return Err(Failure::local(format!("restores that have failed: {failed}")));
+    }
+    if wait.wait && !all.without_good_backup.is_empty() {
+        let missing =
+            format!("not restored, because no backup is good: {}", plain(&all.without_good_backup.join(", ")));
+        return Err(Failure::local(missing).hint("try a damaged backup: ev backup-list, then ev backup-restore ID"));
+    }
+    Ok(())
 }
 
 async fn files(client: &Client, format: Format, id: String, which: BackupFiles, path: &Path) -> Result<(), Failure> {

@@ -103,6 +103,30 @@ fn a_new_pool_says_that_its_list_is_unknown_and_then_names_the_backup_with_a_bad
 }
 
 #[test]
+fn the_restore_of_all_vms_fails_while_one_of_them_has_no_good_backup() {
+    let folder = tempfile::tempdir_in("/var/tmp").unwrap();
+    let old = TestLab::up(1, 0);
+    let pool = Pool::create(&old);
+    add_target(pool, folder.path());
+    let [_, unsealed] = [("a", 1), ("b", 2)].map(|(name, seed)| {
+        import(&old, name, seed);
+        back_up(pool, name).id
+    });
+    drop(old);
+    fs::remove_file(files(&folder.path().join("nas/snapshots")).pop().unwrap()).unwrap();
+
+    let lab = TestLab::up(1, 0);
+    let pool = Pool::create(&lab);
+    open(pool, folder.path());
+    refusal(pool, &["backup-restore-all", "nas", "--wait"], "no backup is good: b");
+    pool.ok("h1", &["backup-restore", &unsealed, "--wait"]);
+    pool.ok("h1", &["backup-restore-all", "nas", "--wait"]);
+    for (name, seed) in [("a", 1), ("b", 2)] {
+        assert_content(&replica(&lab, "h1", &pool.vm("h1", name)), seed);
+    }
+}
+
+#[test]
 fn the_backup_of_a_rehearsal_is_not_restored_without_a_word() {
     let folder = tempfile::tempdir_in("/var/tmp").unwrap();
     let real = TestLab::up(1, 0);

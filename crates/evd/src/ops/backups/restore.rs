@@ -74,17 +74,21 @@ fn newest<'a>(
     (chosen, notes)
 }
 
-/// Names what the restore of a whole target can't vouch for.
-fn doubts(state: &PoolState, target: &str) -> Vec<String> {
+/// The names of the VMs that the pool never had, and that have no good backup in a target.
+fn without_good_backup(state: &PoolState, target: &str) -> BTreeSet<String> {
     let last = state.last_good_backups_in(target);
-    let bare = state.backups.values().filter(|backup| backup.target == target && !last.contains_key(&backup.vm));
-    let bare: BTreeSet<String> = bare
-        .map(|one| format!("{} is left out: it has no good backup. Try its damaged ones: ev backup-list", one.vm_name))
-        .collect();
+    let is_bare = |one: &&Backup| one.target == target && !last.contains_key(&one.vm) && !state.has_had_vm(one.vm);
+    state.backups.values().filter(is_bare).map(|one| one.vm_name.clone()).collect()
+}
+
+/// Names what the restore of a whole target can't vouch for.
+fn doubts(state: &PoolState, target: &str, bare: &[String]) -> Vec<String> {
+    let bare =
+        bare.iter().map(|vm| format!("{vm} is left out: it has no good backup. Try its damaged ones: ev backup-list"));
     let unreadable = state.backup_targets.get(target).map(|known| known.list.unreadable).filter(|count| *count > 0);
     let unreadable = unreadable
         .map(|count| format!("files in {target} that can't be read: {count}. They can belong to newer backups"));
-    bare.into_iter().chain(unreadable).collect()
+    bare.chain(unreadable).collect()
 }
 
 pub async fn begin_all(call: &Call, target: &str, which: BackupsChosen) -> Result<BackupsRestoring, ApiError> {
@@ -97,7 +101,9 @@ pub async fn begin_all(call: &Call, target: &str, which: BackupsChosen) -> Resul
         return refuse(ErrorCode::NotFound, message, "ev backup-list --output json shows the pool of each backup");
     }
     let (last, notes) = newest(&state, target, pool);
-    let mut all = BackupsRestoring { jobs: Vec::new(), notes: [doubts(&state, target), notes].concat() };
+    let without_good_backup = Vec::from_iter(without_good_backup(&state, target));
+    let notes = [doubts(&state, target, &without_good_backup), notes].concat();
+    let mut all = BackupsRestoring { jobs: Vec::new(), notes, without_good_backup };
     let mut used = BTreeSet::new();
     for (id, backup) in last {
         if state.has_had_vm(backup.vm) {
@@ -168,7 +174,12 @@ pub async fn begin_over(call: &Call, id: &str, how: BackupOver) -> Result<Done, 
     } else {
         "the present and the restored state stay as snapshots"
     };
-    Ok(Done { notes: vec![format!("{kept}: ev snapshot-list {}", vm.name)], ..done })
+    let mut notes = vec![format!("{kept}: ev snapshot-list {}", vm.name)];
+    if vm.hosts.len() > 1 {
+        let only = format!("when the job ends, only {} has the restored data", state.member_name(host));
+        notes.push(format!("{only}. ev vm-show {} says when the other host has them too", vm.name));
+    }
+    Ok(Done { notes, ..done })
 }
 
 /// The person names disks by their numbers. The job gets their identities, because a number can pass to another disk.
