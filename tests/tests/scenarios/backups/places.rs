@@ -6,6 +6,7 @@ use std::process::Command;
 use ev_lab::DiskKind;
 use ev_tests::{Pool, TestLab, eventually};
 
+use super::restores::refusal;
 use super::thief::{root, rows, wait_for_rest, wait_for_run};
 use super::{LIMIT, add_target, back_up, listed, text, wait_for_alert};
 
@@ -136,4 +137,39 @@ fn after_a_hosts_removal_the_recovery_key_has_an_alert_until_it_is_replaced() {
     assert_eq!([&old, &new].map(|key| restic(&nas, key, &["cat", "config"])), [false, true]);
     wait_for_alert(pool, "secret-known", false);
     root(pool, &format!("backup-restore {} --name copy --wait", first.id));
+}
+
+#[test]
+fn an_sftp_folder_that_looks_like_a_port_is_used_only_if_it_has_the_repository() {
+    let lab = TestLab::up(1, 0);
+    let (pool, folder) = (Pool::create(&lab), lab.outside("backups"));
+    let servers = std::env::current_exe().unwrap().ancestors().nth(3).unwrap().join("backup-servers/usr");
+    // The server runs in the lab's host, with users of its own.
+    let script = r#"mount -t tmpfs none /run; mkdir /run/sshd
+        printf 'root:*:0:0::/run:/bin/sh\nsshd:*:99:99::/run:/bin/false\n' >users; mount --bind users /etc/passwd
+        echo 'root:*:::::::' >shadow; mount --bind shadow /etc/shadow
+        for key in host user; do ssh-keygen -qt ed25519 -N '' -f $key; done; echo "127.0.0.1 $(cat host.pub)" >trust
+        LD_LIBRARY_PATH="$0/lib/x86_64-linux-gnu" "$0/sbin/sshd" -f /dev/null -h "$PWD/host" -oStrictModes=no \
+            -oListenAddress=127.0.0.1 "-oAuthorizedKeysFile=$PWD/user.pub" "-oSubsystem=sftp internal-sftp -d $PWD""#;
+    let mut server = lab.command("h1", "unshare").unwrap();
+    assert!(
+        server.args(["--mount", "sh", "-ec", script]).arg(servers).current_dir(&folder).status().unwrap().success()
+    );
+    let [key, user, trust] = ["key", "user", "trust"].map(|name| folder.join(name));
+    std::fs::write(&key, "an old key").unwrap();
+    let location = "sftp:root@127.0.0.1:23:/vms";
+    let add = [
+        "backup-target-add",
+        "nas",
+        location,
+        "--key-file",
+        text(&key),
+        "--secret-file",
+        text(&user),
+        "--trust-file",
+        text(&trust),
+    ];
+    refusal(pool, &add, "sftp://root@127.0.0.1:23//vms");
+    assert!(restic(&folder.join("23:/vms"), "an old key", &["init"]));
+    pool.ok("h1", &add);
 }

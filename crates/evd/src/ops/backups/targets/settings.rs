@@ -1,12 +1,14 @@
 //! Checks the settings that a caller gives a target, and seals their secrets.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use axum::http::Uri;
 use ev_api::backup::BackupTargetSet;
 use ev_api::{ApiError, ErrorCode};
 use ev_backup::location::{Kind, Location, LocationError};
 use ev_core::pool::{BackupAccess, Sealed};
+use tokio::time::timeout;
 
 use super::open;
 use crate::errors::refuse;
@@ -17,6 +19,8 @@ use crate::ops::alerts::receivers::reseal;
 const TEXT_BYTES_MAX: usize = 16 << 10;
 /// A longer region is refused.
 const REGION_BYTES_MAX: usize = 64;
+/// The longest wait for the answer whether a folder or a server's name exists.
+const LOOK_MAX: Duration = Duration::from_secs(5);
 /// The length of a recovery key that Evenkeel has made.
 const KEY_DIGITS: usize = 32;
 
@@ -46,17 +50,21 @@ pub fn location_of(access: &BackupAccess) -> Result<Location, ApiError> {
     Location::parse_stored(&access.location).map_err(|error| invalid(&error))
 }
 
+/// What release 0.2 made of a location that can mean two places.
+fn meaning_of_0_2(typed: &str) -> Option<Location> {
+    Location::parse_stored(typed).ok().filter(|_| matches!(Location::parse(typed), Err(LocationError::Ambiguous(_))))
+}
+
 /// Release 0.2 took `//mnt/nas` for a folder, and `s3://minio/vms` for a server. They keep that meaning where it exists.
 async fn with_meaning_of_0_2(typed: String) -> String {
-    let (Err(LocationError::Ambiguous(_)), Ok(old)) = (Location::parse(&typed), Location::parse_stored(&typed)) else {
-        return typed;
-    };
+    let Some(old) = meaning_of_0_2(&typed) else { return typed };
     let exists = match old.kind() {
         Kind::Folder => {
             let top: PathBuf = Path::new(old.path()).components().take(2).collect();
-            tokio::fs::metadata(top).await.is_ok_and(|top| top.is_dir())
+            // Only a mount that exists can hang.
+            timeout(LOOK_MAX, tokio::fs::metadata(top)).await.map_or(true, |top| top.is_ok_and(|top| top.is_dir()))
         }
-        Kind::S3 => tokio::net::lookup_host((old.host(), 0)).await.is_ok(),
+        Kind::S3 => matches!(timeout(LOOK_MAX, tokio::net::lookup_host((old.host(), 0))).await, Ok(Ok(_))),
         Kind::Nfs | Kind::Smb | Kind::Sftp | Kind::Rest => false,
     };
     if exists { old.to_string() } else { typed }
@@ -115,7 +123,21 @@ fn option(
 }
 
 /// The access with the caller's changes. A new target has an empty location in `old`.
+///
+/// Release 0.2 took the `23:` in `sftp:nas:23:/srv` for a folder. It keeps that meaning if the key opens a repository there.
 pub async fn changed(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
+    let folder = how.location.as_deref().and_then(meaning_of_0_2).filter(|folder| folder.kind() == Kind::Sftp);
+    if let Some(folder) = folder.filter(|_| how.key.is_some() || !old.location.is_empty()) {
+        let how = BackupTargetSet { location: Some(folder.to_string()), ..how.clone() };
+        let new = Box::pin(with_changes(call, old.clone(), how)).await?;
+        if open(call, call.member.host, &new, false).await.is_ok() {
+            return Ok(new);
+        }
+    }
+    Box::pin(with_changes(call, old, how)).await
+}
+
+async fn with_changes(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
     let text = |given: Option<String>| given.as_deref().map(plain).transpose();
     let sealed =
         |given: Option<String>, old: Option<&Sealed>| text(given)?.map(|text| reseal(call, &text, old)).transpose();
