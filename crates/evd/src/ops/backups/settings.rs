@@ -56,8 +56,8 @@ pub async fn restore(call: &Call, target: &str, how: SettingsRestore) -> Result<
         Some(id) => find(&state, id)?,
         None => newest(&state, target)?,
     };
-    let settings = load(call, &id, &backup.target).await?;
     let (mut restored, mut notes) = (Vec::new(), Vec::new());
+    let settings = load(call, &id, &backup.target, &mut notes).await?;
     for Missing { what, command, .. } in
         state.missing_settings(&settings).into_iter().filter(|one| parts.contains(&one.part))
     {
@@ -94,7 +94,7 @@ fn newest<'a>(state: &'a PoolState, target: &str) -> Result<(BackupId, &'a Backu
     }
 }
 
-async fn load(call: &Call, id: &BackupId, target: &str) -> Result<SavedSettings, ApiError> {
+async fn load(call: &Call, id: &BackupId, target: &str, notes: &mut Vec<String>) -> Result<SavedSettings, ApiError> {
     let task = BackupTask::Plain(Work::Describe { id: id.to_string() });
     let answer = follow(call, call.member.host, Uuid::new_v4(), &access(call, target)?, task).await?;
     let described = description::read(answer).map_err(|failure| ApiError::new(ErrorCode::Refused, failure.text))?;
@@ -107,10 +107,18 @@ async fn load(call: &Call, id: &BackupId, target: &str) -> Result<SavedSettings,
             hint,
         );
     };
+    let mut missing = 0;
     for sealed in settings.secrets() {
-        if let Some(text) = secrets.get(&sealed.0) {
-            *sealed = seal(call, text)?;
+        match secrets.get(&sealed.0) {
+            Some(text) => *sealed = seal(call, text)?,
+            None => missing += 1,
         }
+    }
+    if missing > 0 {
+        notes.push(format!(
+            "passwords and secrets that the old pool could not read: {missing}. Try each user's sign-in, each receiver and each SNMP \
+             reader, or choose another backup with --from"
+        ));
     }
     Ok(settings)
 }
