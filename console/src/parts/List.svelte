@@ -38,6 +38,10 @@
   .acts :global(td:last-child:not(.empty)) {
     text-align: right;
   }
+  /* Buttons can wrap. */
+  .acts :global(td:last-child button) {
+    margin-block: 2px;
+  }
   table :global(tbody th) {
     color: var(--text);
     font-size: inherit;
