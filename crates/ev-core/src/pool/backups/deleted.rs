@@ -217,7 +217,8 @@ impl PoolState {
     pub(super) fn alerts_of_deleted(&self) -> Vec<AlertKind> {
         let is_in_doubt = |backup: &&Backup| {
             let is_unproved = backup.deleted.as_ref().is_some_and(|deleted| deleted.cause == DeletionCause::Unproved);
-            is_unproved && backup.damaged.is_none() && !backup.is_leaving
+            // Damage does not end the doubt. It may only be in a copy that a token has named.
+            is_unproved && !backup.is_leaving
         };
         let replacements = std::cell::LazyCell::new(|| self.replacements());
         let mut bare = BTreeMap::<&str, BTreeSet<&str>>::new();

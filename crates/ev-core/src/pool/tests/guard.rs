@@ -134,6 +134,10 @@ fn the_last_backups_of_a_vm_stay_with_an_alert_until_a_person_decides() {
     pass(&mut state, 2 * GRACE_MS);
     assert!(fates(&state).is_empty() && state.last_good_backup(vm_id(1)).is_none());
     assert_eq!(alerts(&state), ["last-backups-deleted/nas"]);
+    // A token can point the target at a copy, and damage that.
+    let mut copy = state.clone();
+    copy.must(of_nas(BackupChange::Damaged { ids: ids.clone(), why: BACKUP_VANISHED.to_owned() }));
+    assert_eq!(alerts(&copy), ["last-backups-deleted/nas"]);
     state.must(guard(GuardChange::Undelete { id: ids[1].clone() }));
     assert!(alerts(&state).is_empty() && state.last_good_backup(vm_id(1)).is_some());
 }
