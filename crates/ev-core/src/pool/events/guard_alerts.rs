@@ -69,7 +69,7 @@ impl AlertKind {
             Self::BackupTargetLocal { name, .. } => (
                 format!("backup-target-local/{name}"),
                 "keeps backups on a drive of a host",
-                format!("add a target on another machine or drive. If the place is intended: ev backup-target-confirm {name}"),
+                format!("add a target on another machine or drive. If you have chosen this place yourself, and want it: ev backup-target-confirm {name}"),
             ),
             Self::BackupTargetLow { name } => (
                 format!("backup-target-low/{name}"),
