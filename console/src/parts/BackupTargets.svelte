@@ -191,7 +191,7 @@
       </td>
       <td>{room(target)}</td>
       <td>
-        {when(target.checked, store.time)}{#if target.trouble}<small>{target.trouble}</small>{/if}
+        {target.is_unchecked ? "Not yet" : when(target.checked, store.time)}{#if target.trouble}<small>{target.trouble}</small>{/if}
         {#if target.is_list_unknown}<small><b>Not listed yet.</b> The page Jobs shows the progress</small>{/if}
         {#if target.is_away}<small>Away: another drive is connected</small>{/if}
         {#if target.last_failure}<small>

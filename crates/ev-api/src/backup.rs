@@ -20,6 +20,9 @@ pub struct BackupTargetView {
     pub is_away: bool,
     /// When the last check ended, or the target was added.
     pub checked: Timestamp,
+    /// No check has been completed since the target was added.
+    #[serde(default)]
+    pub is_unchecked: bool,
     /// What the last check found, or why it failed.
     pub trouble: Option<String>,
     /// The place was named without a fresh password, and no person has confirmed it.

@@ -96,6 +96,9 @@ pub struct BackupTarget {
     pub is_key_stored: bool,
     /// When the last check ended, or the target was added.
     pub checked_unix_ms: u64,
+    /// No check has been completed since the target was added. Release 0.2 did not note that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unchecked: bool,
     /// The damage that the last complete check found.
     pub damage: Option<String>,
     /// Why the last check was not completed.
@@ -119,6 +122,7 @@ impl BackupTarget {
             repository,
             is_key_stored,
             checked_unix_ms,
+            is_unchecked: false,
             damage,
             trouble,
             undeleted,
@@ -375,8 +379,10 @@ impl PoolState {
                     return Err(Refusal::RepositoryKnown(other.clone()));
                 }
                 let mut new = BackupTarget::new(access, repository, is_key_stored, unix_ms);
-                // Only a repository that existed before is added with its key.
-                new.list.is_unknown = is_key_stored && self.features_at(unix_ms) >= FeatureLevel::SAFE_BACKUPS;
+                if self.features_at(unix_ms) >= FeatureLevel::SAFE_BACKUPS {
+                    // Only a repository that existed before is added with its key.
+                    (new.list.is_unknown, new.is_unchecked) = (is_key_stored, true);
+                }
                 self.backup_targets.insert(name.clone(), new);
                 self.note_connected(&name);
             }
@@ -389,6 +395,7 @@ impl PoolState {
             }
             (BackupChange::Checked { damage }, Some(target)) => {
                 (target.checked_unix_ms, target.damage, target.trouble) = (unix_ms, damage, None);
+                target.is_unchecked = false;
             }
             (BackupChange::NotChecked { why }, Some(target)) => {
                 (target.checked_unix_ms, target.trouble) = (unix_ms, Some(why))

@@ -159,7 +159,7 @@ async fn list(client: &Client, format: Format) -> Result<(), Failure> {
                 one.name.clone(),
                 one.location.clone(),
                 yes_no(one.is_key_stored),
-                output::time(one.checked),
+                if one.is_unchecked { "not yet".to_owned() } else { output::time(one.checked) },
                 yes_no(one.is_append_only),
                 or_dash(room.as_deref()),
                 or_dash(troubles(one).as_deref()),

@@ -84,7 +84,9 @@ fn a_folder_needs_a_confirmation_on_a_hosts_drive_and_shows_its_room_and_its_las
     root(pool, "vm-backup shop --to nas --wait");
     wait_for_alert(pool, "the backup target nas has less than", true);
     lab.unfill_disk("h2", DiskKind::Further).expect("empties");
+    assert_eq!(root(pool, "backup-target-list").matches("not yet").count(), 2, "no target was checked");
     root(pool, "backup-verify nas --percent 0 --wait");
+    assert_eq!(root(pool, "backup-target-list").matches("not yet").count(), 1);
     wait_for_alert(pool, "the backup target nas has less than", false);
 
     let away = lab.further("h2", "away");

@@ -17,6 +17,7 @@ pub fn list(call: &Call) -> Vec<BackupTargetView> {
         is_list_unknown: target.list.is_unknown,
         is_away: target.list.is_away,
         checked: timestamp(target.checked_unix_ms),
+        is_unchecked: target.is_unchecked,
         trouble: target.damage.as_ref().or(target.trouble.as_ref()).or(target.undeleted.as_ref()).cloned(),
         is_unconfirmed: !target.is_confirmed(),
         former_location: target.guard.former.as_ref().map(BackupAccess::place),
