@@ -1,13 +1,14 @@
 //! Runs tests with cargo-nextest, keeps their times, and lists those that this machine can't run.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::junit;
 use crate::needs::{self, NotRun};
 use crate::run::{cargo, show, workspace};
+use crate::{junit, kvm};
 
 /// One run of cargo-nextest.
 #[derive(Debug)]
@@ -24,7 +25,8 @@ impl Run {
         let arguments = in_workspace(arguments);
         let not_run = NotRun::of(&needs::list(&selecting(&arguments))?);
         let has_separator = arguments.iter().any(|text| text == "--");
-        let mut command = cargo();
+        let mut command = kvm::without_useless_device(Path::new(cargo().get_program()));
+        command.current_dir(workspace());
         command.args(["nextest", "run"]).args(&arguments).args((!has_separator).then_some("--")).args(not_run.skips());
         command.env("NEXTEST_PROFILE", profile).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
         // Otherwise tests build the tracking library, and wait for the lock that the lints hold.

@@ -7,8 +7,10 @@ mod job;
 mod machine;
 
 use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
@@ -182,8 +184,26 @@ pub fn printed(built: &Path, program: &Path, arguments: &[&str]) -> Result<Strin
 
 /// A command for a program that gets a `/dev/kvm` of its own, which QEMU's user may open. This machine's stays as it is.
 pub fn with_open_device(program: &Path) -> Command {
-    let open = "mount -t tmpfs none /mnt; cp -a /dev/kvm /mnt/kvm; chmod 0666 /mnt/kvm; mount --bind /mnt/kvm /dev/kvm";
+    with_own_device("0666", program)
+}
+
+/// A command for tests. If this machine's KVM can't boot Linux, they get a `/dev/kvm` that QEMU's user may not open.
+///
+/// Otherwise each start of `evd` would try that KVM, which can cost ten seconds of a processor.
+pub fn without_useless_device(program: &Path) -> Command {
+    static IS_USELESS: LazyLock<bool> = LazyLock::new(|| {
+        let may_be_opened = |device: fs::Metadata| device.mode() & 0o066 != 0;
+        fs::metadata("/dev/kvm").is_ok_and(may_be_opened) && !speed::boots_under_kvm()
+    });
+    if *IS_USELESS { with_own_device("0600", program) } else { Command::new(program) }
+}
+
+fn with_own_device(mode: &str, program: &Path) -> Command {
+    let script = format!(
+        "mount -t tmpfs none /mnt; cp -a /dev/kvm /mnt/kvm; chmod {mode} /mnt/kvm; mount --bind /mnt/kvm /dev/kvm; umount /mnt; \
+         exec \"$@\""
+    );
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-ec", &format!("{open}; exec \"$@\""), "sh"]).arg(program);
+    command.args(["--mount", "sh", "-ec", &script, "sh"]).arg(program);
     command
 }
