@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 
-use ev_backup::order::{Answer, Base, Failure, Flaw, Work};
+use ev_backup::order::{Answer, Base, Cause, Failure, Flaw, Work};
 use serde_json::Value;
 
 use crate::place::{KEY, MIB, Place, Running, disk, path, shell, with_place};
@@ -130,7 +130,11 @@ fn try_case(sound: &Place, folder: &str, (kind, file): (&str, &str), script: &st
                 restored += 1;
             }
             Err(failure) => {
-                assert!(failure.text.contains(&id[..8]), "{failure:?} does not name the backup");
+                if is_vital {
+                    assert_ne!(failure.cause, Cause::Damaged, "a pool would mark the backup: {failure:?}");
+                } else {
+                    assert!(failure.text.contains(&id[..8]), "{failure:?} does not name the backup");
+                }
                 assert!(!plain_restic_restores(folder, id), "plain restic restores {id}, but: {failure:?}");
                 // A pool learns of damage from a restore that fails.
                 place.has_damage = true;
