@@ -135,7 +135,7 @@ pub async fn watch(
             Err(error) => return Err(error.into()),
         }
         if start.elapsed() >= Duration::from_secs(wait.timeout) {
-            let hint = format!("ev job-list shows what it waits for. To wait again: ev job-show {number} --wait");
+            let hint = format!("ev job-list shows what the job waits for. To wait again: ev job-show {number} --wait");
             return Err(Failure::TimedOut {
                 what: format!("job {number}, which continues"),
                 seconds: wait.timeout,
