@@ -1,4 +1,4 @@
-//! Puts a quorum server far away. Many kernels can't delay packets, so a relay in its namespace delays the data of each connection.
+//! Puts a server far away. Many kernels can't delay packets, so a relay in its namespace delays the data of each connection.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
@@ -10,10 +10,10 @@ use ev_lab::{Lab, Network};
 
 use crate::client::enter;
 
-const SERVER_PORT: u16 = 7412;
+const QUORUM_PORT: u16 = 7412;
 const RELAY_PORT: u16 = 17412;
 
-/// While this exists, each round trip to the quorum server takes longer.
+/// While this exists, each round trip to the server takes longer.
 #[derive(Debug)]
 pub struct Far {
     namespace: String,
@@ -24,21 +24,30 @@ impl Far {
     /// # Panics
     /// If the machine is off, or its kernel can't redirect connections.
     pub fn by(lab: &Lab, server: &str, delay: Duration) -> Self {
+        let far = Self::at_port(lab, server, QUORUM_PORT, delay);
+        // Its connections must be made again.
+        lab.kill_program(server, "ev-quorumd").expect("the machine is on");
+        far
+    }
+
+    /// Delays the new connections to one port of a machine.
+    ///
+    /// # Panics
+    /// As [`Self::by`].
+    pub fn at_port(lab: &Lab, server: &str, port: u16, delay: Duration) -> Self {
         let node = lab.plan().node(server).expect("a machine of the lab");
         let address = node.address(Network::Management).expect("it has an address");
         let far = Self { namespace: lab.plan().namespace(node), is_over: Arc::default() };
         let (namespace, is_over) = (far.namespace.clone(), Arc::clone(&far.is_over));
         std::thread::spawn(move || {
             enter(&namespace);
-            relay(address, delay, &is_over);
+            relay(address, port, delay, &is_over);
         });
         let rules = format!(
             "add table ip far; add chain ip far in {{ type nat hook prerouting priority 0; }}; \
-             add rule ip far in tcp dport {SERVER_PORT} redirect to {RELAY_PORT}"
+             add rule ip far in tcp dport {port} redirect to {RELAY_PORT}"
         );
         assert!(far.nft(&rules), "the connections are redirected");
-        // Its connections must be made again.
-        lab.kill_program(server, "ev-quorumd").expect("the machine is on");
         far
     }
 
@@ -55,7 +64,7 @@ impl Drop for Far {
     }
 }
 
-fn relay(address: Ipv4Addr, delay: Duration, is_over: &Arc<AtomicBool>) {
+fn relay(address: Ipv4Addr, port: u16, delay: Duration, is_over: &Arc<AtomicBool>) {
     let listener = TcpListener::bind((address, RELAY_PORT)).expect("the port is free");
     listener.set_nonblocking(true).expect("it is a socket");
     while !is_over.load(Ordering::Acquire) {
@@ -63,7 +72,7 @@ fn relay(address: Ipv4Addr, delay: Duration, is_over: &Arc<AtomicBool>) {
             std::thread::sleep(Duration::from_millis(2));
             continue;
         };
-        let Ok(far) = TcpStream::connect((address, SERVER_PORT)) else { continue };
+        let Ok(far) = TcpStream::connect((address, port)) else { continue };
         let other = |stream: &TcpStream| stream.set_nodelay(true).and_then(|()| stream.try_clone()).expect("a socket");
         pass_on(other(&near), other(&far), delay / 2, Arc::clone(is_over));
         pass_on(far, near, delay / 2, Arc::clone(is_over));

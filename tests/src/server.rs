@@ -1,4 +1,4 @@
-//! Servers in the lab that receive the pool's alerts.
+//! Servers in the lab that receive the pool's alerts and backups.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use ev_lab::{Lab, Network};
 use tempfile::TempDir;
 
-use crate::guests::net_snmp;
+use crate::guests::{net_snmp, programs};
 use crate::wait::eventually;
 
 const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/ev-notify/tests");
@@ -72,6 +72,19 @@ impl Server {
         let server = Self { program: command.spawn().expect("it starts"), folder };
         let is_up = || server.messages().iter().any(|text| text.contains("NET-SNMP version"));
         eventually("snmptrapd", LIMIT, || if is_up() { Ok(()) } else { Err(server.messages().concat()) });
+        server
+    }
+
+    /// Serves a repository of restic by its REST protocol.
+    pub fn restic(lab: &Lab, repository: &Path, port: u16) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let rclone = programs().with_file_name("backup-servers/usr/bin/rclone");
+        let mut command = lab.command(Self::MACHINE, rclone.to_str().expect("text")).expect("the machine runs");
+        command.args(["serve", "restic", "--addr", &Self::at(lab, port), "--log-file"]);
+        command.arg(folder.path().join("rclone.log")).arg(repository).stdin(Stdio::null());
+        let server = Self { program: command.spawn().expect("it starts"), folder };
+        let is_up = || server.messages().iter().any(|text| text.contains("Serving restic"));
+        eventually("rclone", LIMIT, || if is_up() { Ok(()) } else { Err(server.messages().concat()) });
         server
     }
 

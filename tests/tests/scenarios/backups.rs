@@ -1,6 +1,7 @@
 //! Backups of running guests, and the ways back from them.
 
 mod database;
+mod distance;
 mod places;
 mod restores;
 mod series;
