@@ -172,6 +172,7 @@ fn an_sftp_folder_that_looks_like_a_port_is_used_only_if_it_has_the_repository()
         text(&trust),
     ];
     refusal(pool, &add, "sftp://root@127.0.0.1:23//vms");
+    refusal(pool, &add, "could not be opened");
     assert!(restic(&folder.join("23:/vms"), "an old key", &["init"]));
     pool.ok("h1", &add);
 }

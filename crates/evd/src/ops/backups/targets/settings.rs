@@ -127,14 +127,17 @@ fn option(
 /// Release 0.2 took the `23:` in `sftp:nas:23:/srv` for a folder. It keeps that meaning if the key opens a repository there.
 pub async fn changed(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
     let folder = how.location.as_deref().and_then(meaning_of_0_2).filter(|folder| folder.kind() == Kind::Sftp);
+    let mut closed = String::new();
     if let Some(folder) = folder.filter(|_| how.key.is_some() || !old.location.is_empty()) {
         let how = BackupTargetSet { location: Some(folder.to_string()), ..how.clone() };
         let new = Box::pin(with_changes(call, old.clone(), how)).await?;
-        if open(call, call.member.host, &new, false).await.is_ok() {
-            return Ok(new);
+        match open(call, call.member.host, &new, false).await {
+            Ok(_) => return Ok(new),
+            Err(error) => closed = format!(". As {folder}, it could not be opened: {}", error.message),
         }
     }
-    Box::pin(with_changes(call, old, how)).await
+    let new = Box::pin(with_changes(call, old, how)).await;
+    new.map_err(|error| ApiError { message: error.message + &closed, ..error })
 }
 
 async fn with_changes(call: &Call, old: BackupAccess, how: BackupTargetSet) -> Result<BackupAccess, ApiError> {
