@@ -11,6 +11,7 @@ use ev_tests::{Api, Pool, Server, TestLab};
 use serde_json::json;
 
 use super::restores::{assert_content, import, refusal, stall, working_job};
+use super::thief::with_token;
 use super::{add_target, back_up, listed, text, wait_for_alert};
 use crate::alerts::SECRET;
 use crate::last_copies::replica;
@@ -23,6 +24,19 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort_by_key(|file| file.metadata().unwrap().modified().unwrap());
     files
+}
+
+/// A pool that is gone afterwards makes a backup for each name. The VM `a` has the content of seed 1, `b` of 2, and so on.
+fn fill_target<const N: usize>(folder: &Path, vms: [&str; N]) -> [String; N] {
+    let old = TestLab::up(1, 0);
+    let pool = Pool::create(&old);
+    add_target(pool, folder);
+    vms.map(|name| {
+        if pool.try_vm("h1", name).is_err() {
+            import(&old, name, name.as_bytes()[0] - b'a' + 1);
+        }
+        back_up(pool, name).id
+    })
 }
 
 /// Returns what the command has printed, with its notes.
@@ -63,15 +77,7 @@ fn the_backups_of_release_0_2_are_listed_and_restored_and_get_successors() {
 #[test]
 fn a_new_pool_says_that_its_list_is_unknown_and_then_names_the_backup_with_a_bad_file() {
     let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-    let old = TestLab::up(1, 0);
-    let pool = Pool::create(&old);
-    add_target(pool, folder.path());
-    let ids = [("a", 1), ("b", 2)].map(|(name, seed)| {
-        import(&old, name, seed);
-        back_up(pool, name).id
-    });
-    let newest = back_up(pool, "b").id;
-    drop(old);
+    let [a, b, newest] = fill_target(folder.path(), ["a", "b", "b"]);
     let snapshots = folder.path().join("nas/snapshots");
     // The drive was pulled just after the last seal.
     fs::write(files(&snapshots).pop().unwrap(), "").unwrap();
@@ -93,7 +99,7 @@ fn a_new_pool_says_that_its_list_is_unknown_and_then_names_the_backup_with_a_bad
     end_stall();
     refusal(pool, &["backup-verify", "nas", "--percent", "0", "--wait"], "ev backup-list");
     let damaged: Vec<_> = listed(pool).into_iter().map(|one| (one.id, one.damaged.is_some())).collect();
-    assert_eq!(damaged, [(ids[0].clone(), false), (ids[1].clone(), false), (newest.clone(), true)]);
+    assert_eq!(damaged, [(a, false), (b, false), (newest.clone(), true)]);
     assert!(said(&lab, &["backup-restore-all", "nas", "--wait"]).contains("of b is not the newest"));
     pool.ok("h1", &["backup-restore", &newest, "--name", "newest", "--wait"]);
     for (name, seed) in [("a", 1), ("b", 2), ("newest", 2)] {
@@ -105,22 +111,17 @@ fn a_new_pool_says_that_its_list_is_unknown_and_then_names_the_backup_with_a_bad
 #[test]
 fn the_restore_of_all_vms_fails_while_one_of_them_has_no_good_backup() {
     let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-    let old = TestLab::up(1, 0);
-    let pool = Pool::create(&old);
-    add_target(pool, folder.path());
-    let [_, unsealed] = [("a", 1), ("b", 2)].map(|(name, seed)| {
-        import(&old, name, seed);
-        back_up(pool, name).id
-    });
-    drop(old);
+    let [_, deleted, unsealed] = fill_target(folder.path(), ["a", "c", "b"]);
     fs::remove_file(files(&folder.path().join("nas/snapshots")).pop().unwrap()).unwrap();
 
     let lab = TestLab::up(1, 0);
     let pool = Pool::create(&lab);
     open(pool, folder.path());
+    let token = pool.ok("h1", &["token-create", "--name", "script"]);
+    with_token(pool, token.trim(), &format!("backup-delete {deleted} --force --yes")).unwrap();
     refusal(pool, &["backup-restore-all", "nas", "--wait"], "no backup is good: b");
     pool.ok("h1", &["backup-restore", &unsealed, "--wait"]);
-    pool.ok("h1", &["backup-restore-all", "nas", "--wait"]);
+    assert!(said(&lab, &["backup-restore-all", "nas", "--wait"]).contains("c is left out, and has deleted backups"));
     for (name, seed) in [("a", 1), ("b", 2)] {
         assert_content(&replica(&lab, "h1", &pool.vm("h1", name)), seed);
     }

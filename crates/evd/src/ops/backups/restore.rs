@@ -74,21 +74,23 @@ fn newest<'a>(
     (chosen, notes)
 }
 
-/// The names of the VMs that the pool never had, and that have no good backup in a target.
-fn without_good_backup(state: &PoolState, target: &str) -> BTreeSet<String> {
+/// The names of the VMs that the pool never had, and that have no good backup in a target, but one that `fits`.
+fn left_out(state: &PoolState, target: &str, fits: fn(&Backup) -> bool) -> BTreeSet<String> {
     let last = state.last_good_backups_in(target);
     let is_bare = |one: &&Backup| one.target == target && !last.contains_key(&one.vm) && !state.has_had_vm(one.vm);
-    state.backups.values().filter(is_bare).map(|one| one.vm_name.clone()).collect()
+    state.backups.values().filter(is_bare).filter(|one| fits(one)).map(|one| one.vm_name.clone()).collect()
 }
 
 /// Names what the restore of a whole target can't vouch for.
 fn doubts(state: &PoolState, target: &str, bare: &[String]) -> Vec<String> {
     let bare =
         bare.iter().map(|vm| format!("{vm} is left out: it has no good backup. Try its damaged ones: ev backup-list"));
+    let deleted = left_out(state, target, |one| one.deleted.is_some()).into_iter();
+    let deleted = deleted.map(|vm| format!("{vm} is left out, and has deleted backups: see ev backup-list --deleted"));
     let unreadable = state.backup_targets.get(target).map(|known| known.list.unreadable).filter(|count| *count > 0);
     let unreadable = unreadable
         .map(|count| format!("files in {target} that can't be read: {count}. They can belong to newer backups"));
-    bare.chain(unreadable).collect()
+    bare.chain(deleted).chain(unreadable).collect()
 }
 
 pub async fn begin_all(call: &Call, target: &str, which: BackupsChosen) -> Result<BackupsRestoring, ApiError> {
@@ -101,7 +103,7 @@ pub async fn begin_all(call: &Call, target: &str, which: BackupsChosen) -> Resul
         return refuse(ErrorCode::NotFound, message, "ev backup-list --output json shows the pool of each backup");
     }
     let (last, notes) = newest(&state, target, pool);
-    let without_good_backup = Vec::from_iter(without_good_backup(&state, target));
+    let without_good_backup = Vec::from_iter(left_out(&state, target, |one| one.deleted.is_none() && !one.is_leaving));
     let notes = [doubts(&state, target, &without_good_backup), notes].concat();
     let mut all = BackupsRestoring { jobs: Vec::new(), notes, without_good_backup };
     let mut used = BTreeSet::new();
