@@ -12,10 +12,12 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ev_core::ids::HostId;
 use ev_core::replica_place::{GivenReplica, ReplicaPlace, StorageFolder};
 use ev_core::vm::{DiskConfig, Level, Vm};
 use ev_mirror::{DiskSpec, Initial, ReplicaOwner};
-use ev_storage::{alone, device, durable, folder, look};
+use ev_storage::known::{FindError, KnownDisk};
+use ev_storage::{alone, durable, folder, look};
 use ev_wire::am::AmConfig;
 use ev_wire::storage_mark;
 use rustix::fs::{Advice, fadvise};
@@ -28,6 +30,7 @@ use crate::storage;
 pub struct Location {
     /// Of this VM, for the metadata.
     folder: PathBuf,
+    host: HostId,
     place: Option<ReplicaPlace>,
 }
 
@@ -38,7 +41,7 @@ impl Location {
             Some(ReplicaPlace::Storage(storage)) => folder::of_vm(storage, config.vm_id),
             Some(ReplicaPlace::Given(_)) | None => config.state_dir.clone(),
         };
-        Self { folder, place }
+        Self { folder, host: config.host, place }
     }
 
     /// The VM's folder with the metadata of the disk.
@@ -131,9 +134,10 @@ impl Location {
     /// A person's file or device has data that nobody has agreed to overwrite: what to do.
     pub fn target(&self, config: &AmConfig) -> Result<Initial, String> {
         let Some(given) = self.given() else { return Ok(Initial::Target) };
-        let path = &given.path;
+        let known = KnownDisk::of(given, self.host);
+        let path = known.find().map_or_else(|_| given.path.clone(), |path| path.display().to_string());
         let ends = || {
-            let file = alone::open(Path::new(path))?;
+            let file = known.open()?;
             look::ends(&file, alone::bytes(&file)?)
         };
         let (found, is_blank) = ends().map_err(|error| format!("cannot read {path}: {error}"))?;
@@ -151,10 +155,10 @@ impl Location {
 
     /// What shows whether the storage of a failed replica works again. It may take as long as the storage hangs.
     pub fn probe(&self) -> impl FnOnce() -> io::Result<()> + Send + 'static {
-        let (folder, given) = (self.folder.clone(), self.given().map(|given| given.path.clone()));
+        let (folder, given, host) = (self.folder.clone(), self.given().cloned(), self.host);
         move || {
             storage::probe(&folder)?;
-            given.map_or(Ok(()), |path| probe_given(Path::new(&path)))
+            given.map_or(Ok(()), |given| probe_given(&KnownDisk::of(&given, host).find()?))
         }
     }
 }
@@ -177,21 +181,23 @@ fn storage_away(storage: &StorageFolder) -> Option<String> {
 
 fn given_away(given: &GivenReplica, config: &AmConfig) -> Option<String> {
     let path = &given.path;
-    let is_known = |found: Option<&str>| {
-        given.device.as_deref().is_none_or(|known| found.is_some_and(|found| device::is_same(found, known)))
-    };
-    match device::name(Path::new(path), config.host) {
-        Ok(found) if is_known(found.as_deref()) => None,
-        Ok(_) | Err(device::NameError::Nameless { .. }) => Some(format!(
-            "{path} is another file or device than before: connect the earlier drive, or mount the earlier file system. If you have replaced it: \
-             {}, with the name of this host",
-            after_replacement(path, &config.vm)
-        )),
-        Err(device::NameError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
-            Some(format!("{path} is not there: connect its drive, or mount its file system"))
+    let (state, new) = match KnownDisk::of(given, config.host).find() {
+        Ok(_) | Err(FindError::Io(_)) => return None,
+        Err(several @ FindError::Several(_)) => return Some(format!("{path} is not used, because {several}")),
+        Err(FindError::Missing) if !given.is_device() => {
+            return Some(format!("{path} is not there: connect its drive, or mount its file system"));
         }
-        Err(device::NameError::Io { .. }) => None,
-    }
+        Err(FindError::Other) if !given.is_device() => {
+            ("is another file than before: mount the earlier file system", path.as_str())
+        }
+        // The old path can lead to the drive of another VM now.
+        Err(FindError::Missing) => ("is not there, and no other device is this drive: connect it", "NEW-DRIVE"),
+        Err(FindError::Other) => {
+            ("is another device than before, and the earlier one is gone: connect it", "NEW-DRIVE")
+        }
+    };
+    let command = after_replacement(new, &config.vm);
+    Some(format!("{path} {state}. If you have replaced it: {command}, with the name of this host"))
 }
 
 /// The commands that let a VM use what a person has put in the place of its file or device.
@@ -267,7 +273,7 @@ mod tests {
         let outer = tempfile::tempdir().unwrap();
         let path = outer.path().join("disk.raw");
         std::fs::write(&path, [7; 1024]).unwrap();
-        let device = device::name(&path, sample().host).unwrap();
+        let device = ev_storage::device::name(&path, sample().host).unwrap();
         let given = GivenReplica { path: path.display().to_string(), device, overwrites: None };
         let (location, config) = at(ReplicaPlace::Given(given));
         assert_eq!(location.away(&config), None);

@@ -1,7 +1,7 @@
 //! Recognises a block device or a file by its identity, not by its path. Names such as `/dev/sdb` can mean another drive after a restart, and the
 //! path of a file leads to another file while another file system is mounted there.
 //!
-//! | device | its own name | file below `/sys/class/block/<name>` |
+//! | device | its own name | file below `/sys/dev/block/<number>` |
 //! |---|---|---|
 //! | logical volume, multipath device | UUID | `dm/uuid` |
 //! | SCSI, SATA or NVMe drive | WWN, or serial number | `wwid`, `device/wwid` |
@@ -11,14 +11,16 @@
 //!
 //! A file is known by its number in its file system and by the time when it was made.
 
-use std::fs;
+use std::fs::{self, Metadata};
 use std::io;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use ev_types::ids::HostId;
+use ev_types::replica_place::FILE;
 
+const DEVICES: &str = "/sys/dev/block";
 /// Names that no other device in the world has. All others are unique on one host only.
 const WORLDWIDE: [&str; 5] = ["LVM-", "mpath-", "naa.", "eui.", "uuid."];
 
@@ -39,18 +41,50 @@ pub enum NameError {
 /// # Errors
 /// The file or device does not exist, or the device has no name of its own.
 pub fn name(path: &Path, host: HostId) -> Result<Option<String>, NameError> {
-    let io_error = |source| NameError::Io { path: path.to_owned(), source };
-    let metadata = fs::metadata(path).map_err(io_error)?;
+    let metadata = fs::metadata(path).map_err(|source| NameError::Io { path: path.to_owned(), source })?;
+    name_of(&metadata, path, host)
+}
+
+/// The same for what `path` led to when `metadata` was read.
+pub(crate) fn name_of(metadata: &Metadata, path: &Path, host: HostId) -> Result<Option<String>, NameError> {
     if !metadata.file_type().is_block_device() {
         let made = metadata.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-        return Ok(made.map(|made| format!("file {}, made at {} ns (host {host})", metadata.ino(), made.as_nanos())));
+        return Ok(made.map(|made| format!("{FILE}{}, made at {} ns (host {host})", metadata.ino(), made.as_nanos())));
     }
-    let node = fs::canonicalize(path).map_err(io_error)?;
-    let kernel_name = node.file_name().unwrap_or_default();
-    let folder = fs::canonicalize(Path::new("/sys/class/block").join(kernel_name)).map_err(io_error)?;
-    let own = name_in(&folder).ok_or_else(|| NameError::Nameless { path: path.to_owned() })?;
+    let number = format!("{}:{}", libc::major(metadata.rdev()), libc::minor(metadata.rdev()));
+    let folder = fs::canonicalize(Path::new(DEVICES).join(number))
+        .map_err(|source| NameError::Io { path: path.to_owned(), source })?;
+    let name = name_on(&folder, host).ok_or_else(|| NameError::Nameless { path: path.to_owned() })?;
+    Ok(Some(name))
+}
+
+/// The nodes in `/dev` of all block devices that have this name.
+pub(crate) fn nodes_of(name: &str, host: HostId) -> io::Result<Vec<PathBuf>> {
+    let mut nodes = Vec::new();
+    for entry in fs::read_dir(DEVICES)? {
+        // A device can vanish meanwhile.
+        let Ok(folder) = fs::canonicalize(entry?.path()) else { continue };
+        if name_on(&folder, host).as_deref() == Some(name) {
+            nodes.extend(node_of(&folder));
+        }
+    }
+    nodes.sort();
+    Ok(nodes)
+}
+
+fn node_of(folder: &Path) -> Option<PathBuf> {
+    let mapped = fs::read_to_string(folder.join("dm/name")).ok();
+    let mapped = mapped.map(|name| Path::new("/dev/mapper").join(name.trim())).filter(|node| node.exists());
+    mapped.or_else(|| {
+        let facts = fs::read_to_string(folder.join("uevent")).ok()?;
+        Some(Path::new("/dev").join(facts.lines().find_map(|line| line.strip_prefix("DEVNAME="))?))
+    })
+}
+
+fn name_on(folder: &Path, host: HostId) -> Option<String> {
+    let own = name_in(folder)?;
     let is_worldwide = WORLDWIDE.iter().any(|start| own.starts_with(start));
-    Ok(Some(if is_worldwide { own } else { format!("{own} (host {host})") }))
+    Some(if is_worldwide { own } else { format!("{own} (host {host})") })
 }
 
 /// Whether two names mean the same file or device. Some file systems, such as exFAT, number their files differently each time they are mounted.
@@ -61,7 +95,7 @@ pub fn is_same(one: &str, other: &str) -> bool {
 }
 
 fn made_at(name: &str) -> Option<&str> {
-    Some(name.strip_prefix("file ")?.split_once(", made at ")?.1)
+    Some(name.strip_prefix(FILE)?.split_once(", made at ")?.1)
 }
 
 fn name_in(folder: &Path) -> Option<String> {

@@ -7,4 +7,5 @@ pub mod alone;
 pub mod device;
 pub mod durable;
 pub mod folder;
+pub mod known;
 pub mod look;

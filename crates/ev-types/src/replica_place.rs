@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::StorageId;
 
+/// How the identity of a file begins. All others are those of block devices.
+pub const FILE: &str = "file ";
+
 /// Where one replica lies.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -36,4 +39,12 @@ pub struct GivenReplica {
     /// to overwrite.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overwrites: Option<String>,
+}
+
+impl GivenReplica {
+    /// Whether it is a block device, which is found by its identity under any path.
+    #[must_use]
+    pub fn is_device(&self) -> bool {
+        self.device.as_ref().is_some_and(|identity| !identity.starts_with(FILE))
+    }
 }

@@ -54,7 +54,8 @@ pub(super) fn has_lost_disk(slots: &[Slot], record: &Authority, host: HostId) ->
 /// The reason why a new VM gets no empty disk: the VM was created with data on this disk, and the data is gone.
 fn missing_data(vm: &Vm, spec: &DiskSpec) -> Option<String> {
     let begins_with_data = vm.config.all_disks().any(|(_, disk)| disk.id == spec.disk && disk.begins_with_data);
-    (begins_with_data && !spec.replica.exists()).then(|| {
+    // A person's drive can have another path by now. If it is gone, its location says so.
+    (begins_with_data && spec.owner == ReplicaOwner::Evenkeel && !spec.replica.exists()).then(|| {
         format!(
             "the VM was created with data on this disk, and {} is missing. Its storage may have been replaced: mount the earlier one. If the \
              data is lost, delete the VM (ev vm-delete {}) and create it again",

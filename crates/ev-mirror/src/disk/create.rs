@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use ev_engines::mirror::{Health, History, ReplicaInfo};
+use ev_storage::alone;
 use ev_storage::durable::sync_folder_of;
-use ev_storage::{alone, device};
+use ev_storage::known::KnownDisk;
 use ev_types::ids::Generation;
 
 use super::spec::{CreateError, DiskSpec, Initial, ReplicaOwner};
@@ -61,28 +62,13 @@ pub fn create(spec: &DiskSpec, initial: Initial) -> Result<(), CreateError> {
 pub fn open_replica(spec: &DiskSpec) -> io::Result<(File, u64)> {
     let file = match spec.owner {
         ReplicaOwner::Evenkeel => File::options().read(true).write(true).open(&spec.replica)?,
-        ReplicaOwner::Person => alone::after_last_user(|| alone::open(&spec.replica))?,
+        ReplicaOwner::Person => {
+            let known = KnownDisk { path: &spec.replica, identity: spec.device.as_deref(), host: spec.host };
+            alone::after_last_user(|| known.open())?
+        }
     };
-    check_device(spec)?;
     let bytes = alone::bytes(&file)?;
     Ok((file, bytes))
-}
-
-/// Checks that the path still leads to the person's file or device. After a restart of the host, it can lead to another
-/// drive.
-fn check_device(spec: &DiskSpec) -> io::Result<()> {
-    let Some(known) = &spec.device else { return Ok(()) };
-    let found = match device::name(&spec.replica, spec.host) {
-        Ok(found) => found,
-        Err(device::NameError::Nameless { .. }) => None,
-        Err(device::NameError::Io { source, .. }) => return Err(source),
-    };
-    if found.is_some_and(|found| device::is_same(&found, known)) {
-        return Ok(());
-    }
-    Err(io::Error::other(
-        "it is another file or device than before: connect the earlier drive, or mount the earlier file system",
-    ))
 }
 
 /// Whether the disk can lie in a file or device of this length.

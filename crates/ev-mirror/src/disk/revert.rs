@@ -13,7 +13,7 @@ use std::path::PathBuf;
 
 use ev_engines::mirror::{Health, History, ReplicaInfo};
 
-use super::spec::DiskSpec;
+use super::spec::{DiskSpec, ReplicaOwner};
 use super::{create, grow, instance};
 use crate::metadata::{KeptState, MetadataFile, OpenError, Superblock, UpdateError};
 use crate::undo::{self, UndoError, UndoIdentity};
@@ -110,8 +110,12 @@ pub fn put_foreign_back(spec: &DiskSpec, metadata: &mut MetadataFile) -> Result<
 fn put_old_data_back(spec: &DiskSpec, kept: &KeptState, size_bytes: u64) -> Result<(), RevertError> {
     let replica_error = |source| RevertError::Replica { path: spec.replica.clone(), source };
     // While this process has a person's file or device open, no other program can use it.
-    let _replica = create::open_replica(spec).map_err(replica_error)?;
+    let (replica, _) = create::open_replica(spec).map_err(replica_error)?;
     let identity = UndoIdentity { disk: spec.disk, size_bytes, current: kept.current };
-    undo::restore(&spec.replica, &spec.undo_paths(), identity)?;
+    let path = match spec.owner {
+        ReplicaOwner::Evenkeel => spec.replica.clone(),
+        ReplicaOwner::Person => ev_storage::known::path_of(&replica),
+    };
+    undo::restore(&path, &spec.undo_paths(), identity)?;
     Ok(())
 }

@@ -26,8 +26,8 @@ pub struct DiskSpec {
     /// The guest's bytes and nothing else; `size_bytes` long.
     pub replica: PathBuf,
     pub owner: ReplicaOwner,
-    /// Identifies a person's file or device ([`ev_storage::device::name`]). If the path leads to another file or
-    /// device, the disk is not opened. `None`: only the path is known.
+    /// Identifies a person's file or device ([`ev_storage::device::name`]). A device is found under any path, and
+    /// nothing else is opened in its place. `None`: only the path is known.
     pub device: Option<String>,
     /// Where the replica would be in the VM's own folder. Its copies for snapshots are beside this path, wherever the replica itself is.
     pub home: PathBuf,

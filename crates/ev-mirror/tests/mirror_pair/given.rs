@@ -100,3 +100,17 @@ fn after_the_copy_nothing_is_left_of_what_it_has_overwritten() {
     assert!(!pair.b.spec.undo_paths().file.exists());
     pair.close_and_compare();
 }
+
+#[test]
+fn a_drive_is_found_under_another_name_and_the_drive_with_its_old_name_is_left_alone() {
+    let (own, foreign, folder) = (LoopDevice::new(), LoopDevice::new(), tempfile::tempdir().unwrap());
+    let name = folder.path().join("sdb");
+    std::os::unix::fs::symlink(&own.path, &name).unwrap();
+    let mut pair = pair_with(name.clone(), Initial::Target);
+    pair.b.spec.device = ev_storage::device::name(&name, pair.b.spec.host).unwrap();
+    std::fs::remove_file(&name).and_then(|()| std::os::unix::fs::symlink(&foreign.path, &name)).unwrap();
+    let pair = pair.into_step();
+    Client::connect(&pair.a.socket()).write(0, &pattern(1, 4096));
+    assert!(std::fs::read(&own.path).unwrap()[..4096] == pattern(1, 4096));
+    assert!(std::fs::read(&foreign.path).unwrap().iter().all(|byte| *byte == 0));
+}

@@ -71,7 +71,8 @@ impl Store {
         let log = RegionLog::new(geometry, &maps.write_intent, &maps.out_of_sync);
         let local = LocalReplica::new(spec.host, instance, superblock.info, log);
         let maps = MapStore::new(spec.disk, metadata.layout(), maps);
-        let direct = File::options().read(true).custom_flags(libc::O_DIRECT).open(&spec.replica).ok();
+        let direct =
+            File::options().read(true).custom_flags(libc::O_DIRECT).open(ev_storage::known::path_of(&replica)).ok();
         // The path that a person has named can be a device, or a link to another file system.
         let shares_blocks = spec.owner == ReplicaOwner::Evenkeel && sharing::can_share(&spec.replica, &spec.home);
         let mut store = Self {
