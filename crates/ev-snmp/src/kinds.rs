@@ -106,6 +106,7 @@ kinds! { EVENTS, of_event(EventKind):
     83 DrillReported "A drill has ended with a report."
     90 BackupsChanged "Backups, a backup target or a schedule of backups were changed."
     91 ReceiverCutOff "A receiver of alerts was removed or changed without a fresh password."
+    92 DriveRenamed "A drive that a person has named as a disk has another path."
     other AlertBegan other AlertOver
 }
 

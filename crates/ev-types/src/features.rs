@@ -155,6 +155,8 @@ impl FeatureLevel {
     pub const DRILLS: Self = Self(9);
     /// Backup targets are listed by jobs, jobs can be cancelled, and deleted backups stay for some days.
     pub const SAFE_BACKUPS: Self = Self(10);
+    /// A person's drive belongs to one disk under any path, and the pool follows its name.
+    pub const KNOWN_DRIVES: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

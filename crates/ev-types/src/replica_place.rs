@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::ids::StorageId;
+use crate::ids::{HostId, StorageId};
 
 /// How the identity of a file begins. All others are those of block devices.
 pub const FILE: &str = "file ";
@@ -46,5 +46,28 @@ impl GivenReplica {
     #[must_use]
     pub fn is_device(&self) -> bool {
         self.device.as_ref().is_some_and(|identity| !identity.starts_with(FILE))
+    }
+
+    /// Whether a write to this replica on `host` can change the `other` one. A drive overlaps its partitions, and a loop device its file.
+    #[must_use]
+    pub fn overlaps(&self, host: HostId, (other_host, other): (HostId, &Self)) -> bool {
+        let is_local = host == other_host;
+        let contains = |outer: &Self, inner: &Self| {
+            let Some(inner) = inner.device.as_deref() else { return false };
+            let drive = without_partition(inner);
+            outer.device.as_deref().is_some_and(|outer| outer == inner || outer == drive)
+                || (is_local && drive == format!("{} (host {host})", outer.path))
+        };
+        // A path says nothing about a device. But a new file at a known path is probably meant for the same disk.
+        let has_path = is_local && self.path == other.path && !(self.is_device() && other.is_device());
+        has_path || contains(self, other) || contains(other, self)
+    }
+}
+
+/// The identity of the drive that has a partition. Any other identity stays.
+fn without_partition(identity: &str) -> String {
+    match identity.rsplit_once(", partition ") {
+        Some((drive, rest)) => format!("{drive}{}", rest.trim_start_matches(|letter: char| letter.is_ascii_digit())),
+        None => identity.to_owned(),
     }
 }

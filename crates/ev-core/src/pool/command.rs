@@ -506,6 +506,7 @@ impl Command {
             Self::VmFirmwareDisk { .. } => FeatureLevel::FIRMWARE_DISKS,
             Self::StorageMark { .. } | Self::StorageSetBack { .. } => FeatureLevel::STORAGE_MARKS,
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,
+            Self::Storages { change: StorageChange::Rename { .. } } => FeatureLevel::KNOWN_DRIVES,
             Self::Storages { .. } => FeatureLevel::STORAGES,
             Self::VmBoot { .. } => FeatureLevel::BOOT_CHOICE,
             Self::MemberKey { .. } | Self::KeysRenewed { .. } => FeatureLevel::KNOWN_KEYS,

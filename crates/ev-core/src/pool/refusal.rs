@@ -196,7 +196,7 @@ pub enum Refusal {
          device for the second replica"
     )]
     OneDevice { index: usize, device: String },
-    #[error("{path} is a disk of {vm} already: name another file or device")]
+    #[error("{path} belongs to a disk of {vm} already: name another file or device")]
     ReplicaTaken { path: String, vm: String },
     #[error("that host has an up-to-date replica of this disk: nothing may overwrite it")]
     ReplicaIsGood,

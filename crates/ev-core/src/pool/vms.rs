@@ -4,6 +4,8 @@ pub(super) mod compared;
 
 pub(super) mod storages;
 
+mod drives;
+
 pub(super) mod deleted;
 
 pub(super) mod moves;

@@ -172,6 +172,10 @@ pub enum EventKind {
     ReplicaLost { disk: usize, host: String },
     #[display("disk {disk}: the replica on {host} is in sync")]
     ReplicaGood { disk: usize, host: String },
+    #[display(
+        "disk {disk}: its drive on {host} is now {path}, and no longer {before}. Evenkeel uses it under the new name"
+    )]
+    DriveRenamed { disk: usize, host: String, before: String, path: String },
     #[display("protected: it can continue on {host}")]
     MemoryHeld { host: String },
     #[display("its memory and disks on {host} are no longer up to date")]
@@ -235,6 +239,7 @@ impl EventKind {
             | Self::JobFailed { .. }
             | Self::ReceiverCutOff { .. }
             | Self::SnapshotLost { .. }
+            | Self::DriveRenamed { .. }
             | Self::ReplicaLost { .. }
             | Self::StandbyLost { .. } => Severity::Warning,
             Self::DiskCompared { outcome, .. } if outcome.different_bytes > 0 => Severity::Warning,

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::super::fixtures::{H1, H2, QUORUM, config, create, disk_id, place, pool, protected, upgraded, vm_id};
 use super::super::*;
 use crate::authority::AuthorityChange;
+use crate::features::FeatureLevel;
 use crate::ids::{HostId, StorageId};
 use crate::replica_place::{GivenReplica, ReplicaPlace, StorageFolder};
 use crate::vm::{Device, DiskConfig, Level, Vm};
@@ -205,9 +207,81 @@ fn a_replica_that_counts_is_never_overwritten() {
         ask(StorageChange::Overwrite { vm: vm_id(1), disk: disk_id(1, 0), host, given })
     };
     assert_eq!(state.must_refuse(overwrite(H1, "/dev/sda")), Refusal::ReplicaIsGood);
-    assert_eq!(state.must_refuse(overwrite(H2, "/dev/sdc")), Refusal::NoSuchDisk);
-    state.must(overwrite(H2, "/dev/sdb"));
-    assert_eq!(state.vm(1).config.disks[0].storages[&H2], given("/dev/sdb", "wwn-3", Some("new")));
+    let mut older = state.clone();
+    older.features = FeatureLevel(9);
+    assert_eq!(older.must_refuse(overwrite(H2, "/dev/sdc")), Refusal::NoSuchDisk);
+    for path in ["/dev/sdb", "/dev/sdc"] {
+        state.must(overwrite(H2, path));
+        assert_eq!(state.vm(1).config.disks[0].storages[&H2], given(path, "wwn-3", Some("new")));
+    }
+}
+
+fn overwrite(vm: u8, host: HostId, path: &str, identity: &str) -> Command {
+    let ReplicaPlace::Given(given) = given(path, identity, Some("agreed")) else { unreachable!("it is given") };
+    ask(StorageChange::Overwrite { vm: vm_id(vm), disk: disk_id(vm, 0), host, given })
+}
+
+fn rename(vm: u8, host: HostId, path: &str, identity: &str) -> Command {
+    let (identity, path) = (identity.to_owned(), path.to_owned());
+    ask(StorageChange::Rename { vm: vm_id(vm), disk: disk_id(vm, 0), host, identity, path })
+}
+
+#[test]
+fn after_drives_swap_their_names_no_vm_overwrites_the_drive_of_another_one() {
+    let mut state = upgraded(pool());
+    state.must(create_in(1, [(H2, given("/dev/sdb", "naa.a", Some("old")))]));
+    state.must(create_in(2, [(H2, given("/dev/sdc", "naa.b", Some("old")))]));
+    let taken = Refusal::ReplicaTaken { path: "/dev/sdb".to_owned(), vm: "vm2".to_owned() };
+    assert_eq!(state.must_refuse(overwrite(1, H2, "/dev/sdb", "naa.b")), taken);
+    assert_eq!(state.must_refuse(rename(1, H2, "/dev/sdb", "naa.b")), Refusal::NoSuchDisk);
+    state.must(rename(1, H2, "/dev/sdc", "naa.a"));
+    assert!(state.events.back().unwrap().text.contains("its drive on h2 is now /dev/sdc"));
+    assert_eq!(state.vm(1).config.disks[0].storages[&H2], given("/dev/sdc", "naa.a", Some("old")));
+    state.must(Command::VmDelete { id: vm_id(2) });
+    state.must(rename(2, H2, "/dev/sdb", "naa.b"));
+    assert_eq!(state.must_refuse(overwrite(1, H2, "/dev/sdb", "naa.b")), taken);
+}
+
+/// Paths and identities, each with the sectors that it covers. The `naa` drives are seen from both hosts.
+const PLACES: [(&str, &str, std::ops::Range<u8>); 9] = [
+    ("/dev/sdb", "naa.a", 0..2),
+    ("/dev/sdc", "naa.a", 0..2),
+    ("/dev/sdb1", "naa.a, partition 1", 0..1),
+    ("/dev/sdb2", "naa.a, partition 12", 1..2),
+    ("/dev/sdb", "naa.b", 2..3),
+    ("/dev/vda", "serial (host 2)", 3..5),
+    ("/dev/vda1", "serial, partition 1 (host 2)", 3..4),
+    ("/srv/a.raw", "file 7, made at 5 ns (host 2)", 5..6),
+    ("/dev/loop0", "/srv/a.raw (host 2)", 5..6),
+];
+
+fn sectors(given: &GivenReplica) -> std::ops::Range<u8> {
+    PLACES.into_iter().find(|place| given.device.as_deref() == Some(place.1)).unwrap().2
+}
+
+proptest! {
+    #[test]
+    fn a_drive_is_refused_exactly_if_another_replica_has_one_of_its_sectors(
+        steps in prop::collection::vec((1..4_u8, 0..PLACES.len(), any::<bool>()), 1..12),
+    ) {
+        let mut state = upgraded(pool());
+        for (vm, place, is_shared) in steps {
+            let (path, identity, wanted) = PLACES[place].clone();
+            let is_new = !state.vms.contains_key(&vm_id(vm));
+            let host = if is_new && is_shared && identity.starts_with("naa") { H1 } else { H2 };
+            if !is_new && !state.vm(vm).config.disks[0].storages.contains_key(&H2) {
+                continue;
+            }
+            let is_free = state.given_replicas().filter(|(of, ..)| of.id != vm_id(vm)).all(|(.., given)| {
+                sectors(given).all(|sector| !wanted.contains(&sector))
+            });
+            let agreed = (host == H2).then_some("old");
+            let command =
+                if is_new { create_in(vm, [(host, given(path, identity, agreed))]) } else { overwrite(vm, host, path, identity) };
+            let outcome = state.run(command);
+            prop_assert_eq!(!matches!(outcome, Outcome::Refused(_)), is_free, "{} {:?}", identity, outcome);
+        }
+    }
 }
 
 #[test]

@@ -45,6 +45,8 @@ pub enum StorageChange {
     SetBack { host: HostId, folder: StorageId },
     /// A person has agreed that a replica overwrites what a file or device has now.
     Overwrite { vm: VmId, disk: DiskId, host: HostId, given: GivenReplica },
+    /// The file or device with this identity has another path now.
+    Rename { vm: VmId, disk: DiskId, host: HostId, identity: String, path: String },
 }
 
 impl PoolState {
@@ -55,7 +57,10 @@ impl PoolState {
             StorageChange::Remove { name, host } => self.remove_storage(&name, host),
             StorageChange::Marks { host, marks } => Ok(self.raise_folder_marks(host, &marks)),
             StorageChange::SetBack { host, folder } => self.storage_set_back(unix_ms, host, Some(folder)),
-            StorageChange::Overwrite { vm, disk, host, given } => self.overwrite_replica(vm, disk, host, given),
+            StorageChange::Overwrite { vm, disk, host, given } => self.overwrite_replica((vm, disk, host), given),
+            StorageChange::Rename { vm, disk, host, identity, path } => {
+                self.rename_drive(unix_ms, (vm, disk, host), (&identity, path))
+            }
         }
     }
 
@@ -195,67 +200,18 @@ impl PoolState {
         &self,
         disks: impl Iterator<Item = (usize, &'a DiskConfig)>,
     ) -> Result<(), Refusal> {
-        let mut named = BTreeSet::new();
-        for (index, disk) in disks {
-            for (host, place) in &disk.storages {
-                let ReplicaPlace::Storage(folder) = place else { continue };
-                if !self.folders_on(*host).any(|(_, known)| known == folder) {
-                    return Err(Refusal::NoSuchStorage(folder.path.clone()));
-                }
-            }
-            if disk.given().filter(|(_, given)| given.overwrites.is_none()).count() > 1 {
-                return Err(Refusal::TwoSources { index });
-            }
-            let mut devices = BTreeSet::new();
-            for (host, given) in disk.given() {
-                if let Some(device) = given.device.as_ref().filter(|device| !devices.insert(device.as_str())) {
-                    return Err(Refusal::OneDevice { index, device: device.clone() });
-                }
-                let user = self.user_of(host, given, disk.id).map(str::to_owned);
-                let twice = (!named.insert((host, given.path.as_str()))).then(|| "this VM".to_owned());
-                if let Some(vm) = user.or(twice) {
-                    return Err(Refusal::ReplicaTaken { path: given.path.clone(), vm });
-                }
+        let disks: Vec<_> = disks.collect();
+        for (host, place) in disks.iter().flat_map(|(_, disk)| &disk.storages) {
+            let ReplicaPlace::Storage(folder) = place else { continue };
+            if !self.folders_on(*host).any(|(_, known)| known == folder) {
+                return Err(Refusal::NoSuchStorage(folder.path.clone()));
             }
         }
-        Ok(())
-    }
-
-    /// The VM that has another disk on this file or device.
-    fn user_of(&self, host: HostId, wanted: &GivenReplica, not: DiskId) -> Option<&str> {
-        let is_same = |(on, given): (HostId, &GivenReplica)| {
-            on == host && (given.path == wanted.path || (given.device.is_some() && given.device == wanted.device))
-        };
-        let uses = |vm: &&Vm| vm.config.all_disks().any(|(_, disk)| disk.id != not && disk.given().any(is_same));
-        self.all_vms().find(uses).map(|vm| vm.name.as_str())
+        self.check_new_drives(&disks)
     }
 
     /// All VMs, also the deleted ones whose disks are kept.
-    fn all_vms(&self) -> impl Iterator<Item = &Vm> {
+    pub(super) fn all_vms(&self) -> impl Iterator<Item = &Vm> {
         self.vms.values().chain(self.deleted.values().map(|deleted| &deleted.vm))
-    }
-
-    /// Notes that a person has agreed again to overwrite a file or device, which has other content since.
-    fn overwrite_replica(
-        &mut self,
-        vm: VmId,
-        disk: DiskId,
-        host: HostId,
-        given: GivenReplica,
-    ) -> Result<Outcome, Refusal> {
-        let vm = self.vms.get_mut(&vm).ok_or(Refusal::NoSuchVm)?;
-        if vm.authority.good.get(&disk).is_none_or(|good| good.contains(&host)) {
-            return Err(Refusal::ReplicaIsGood);
-        }
-        let mut disks = vm.config.disks.iter_mut().chain(&mut vm.config.firmware_disk);
-        let places =
-            disks.find(|known| known.id == disk).map(|known| &mut known.storages).ok_or(Refusal::NoSuchDisk)?;
-        match places.get_mut(&host) {
-            Some(ReplicaPlace::Given(known)) if known.path == given.path && given.overwrites.is_some() => {
-                *known = given;
-                Ok(Outcome::Done)
-            }
-            Some(ReplicaPlace::Given(_) | ReplicaPlace::Storage(_)) | None => Err(Refusal::NoSuchDisk),
-        }
     }
 }
