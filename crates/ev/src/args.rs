@@ -403,7 +403,7 @@ earlier. `ev pool-set --keep-deleted` changes how long they are kept.")]
         /// The second host; chosen by the pool if not given
         #[arg(long)]
         host: Option<String>,
-        /// Let the copy overwrite this file or device of the VM on that host, repeatable. Its old content is kept until the copy has ended
+        /// Let the copy overwrite this file or device of the VM, or the one that replaces it, repeatable. Its old content is kept until the copy has ended
         #[arg(long, value_name = "HOST:PATH", value_parser = storages::host_path)]
         overwrite: Vec<HostPath>,
         #[command(flatten)]

@@ -15,7 +15,7 @@ use ev_core::candidacy::LinkSpeed;
 use ev_core::features::FeatureLevel;
 use ev_core::ids::{Generation, HostId, MemberId, PoolId, SnapshotId, VmId};
 use ev_core::pool::{BackupAccess, BackupId, Member as PoolMember};
-use ev_core::replica_place::StorageFolder;
+use ev_core::replica_place::{GivenReplica, StorageFolder};
 use ev_core::upgrade::Offer;
 use ev_core::vm::{DiskFormat, VmConfig};
 use ev_storage::look::Found;
@@ -92,6 +92,8 @@ ev_api::routes! {
     PrepareFolder: Post "/v1/local/storages" (path: String) -> PreparedFolder, ServeHost, Pool, Asked;
     /// Looks at a file or block device of this host that may become a disk.
     LookAtDisk: Post "/v1/local/disks" (path: String) -> FoundDisk, ServeHost, Pool, Asked;
+    /// Looks where files and block devices that the pool knows are on this host.
+    FindDisks: Post "/v1/local/disks/search" (known: Vec<GivenReplica>) -> Vec<Whereabouts>, ServeHost, Pool, Asked;
     /// Takes the replicas on this host back to an older state.
     RevertVmHere: Post "/v1/local/vms/{vm}/revert" [vm] -> Reverted, ServeHost, Pool, Asked;
     /// Reports how much space copies of a VM's disks need on this host.
@@ -275,6 +277,15 @@ pub struct FoundDisk {
     /// What tells the device or file from others. `None`: it is a file that is known by its path alone.
     pub device: Option<String>,
     pub found: Found,
+}
+
+/// Where a known file or block device is now.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Whereabouts {
+    At(String),
+    Absent,
+    Unknown,
 }
 
 /// A part of the history of all VMs and hosts, in steps of a second or of a minute. Seconds are counted from 1970.

@@ -14,7 +14,7 @@ use super::{console, follow, metrics, streams, web_pages};
 use crate::app::App;
 use crate::between_hosts::{
     AdmitHost, AdoptImage, BackupHere, BeginMeasurementHere, ChangeDeviceHere, CheckSnapshotHere, CheckUplink,
-    CompareDisksHere, DiscardImageHere, ExportHere, HashSnapshotHere, ImageSnapshotHere, ListAuditHere,
+    CompareDisksHere, DiscardImageHere, ExportHere, FindDisks, HashSnapshotHere, ImageSnapshotHere, ListAuditHere,
     ListHistoryHere, ListPackagesHere, LookAtDisk, MeasureLink, MeasureLinkRoughly, PrepareFolder, PrepareRestoreHere,
     PutBlocksBackHere, RemoveExportHere, RestoreSnapshotHere, RevertVmHere, ShowDrillFileHere, ShowImageHere,
     ShowImageUploadHere, ShowKeysHere, ShowMeasurementHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere,
@@ -24,7 +24,7 @@ use crate::ops::access::{audit, certificate, hand_over, second_factor, sign_in, 
 use crate::ops::alerts::{events, receivers, snmp_readers};
 use crate::ops::backups::{self, restore, targets};
 use crate::ops::disks::own_disks::Outdated;
-use crate::ops::disks::{compare, disk_places, revert, storages};
+use crate::ops::disks::{compare, disk_places, overwrites, revert, storages};
 use crate::ops::members::{hosts, maintenance, membership, networks, quorum_servers, upgrade};
 use crate::ops::protection::link_speed::Use;
 use crate::ops::protection::{measure, moves, protect, switch};
@@ -252,6 +252,7 @@ fn between_hosts(routes: Routes) -> Routes {
         .on(async |call, PutBlocksBackHere { vm }| compare::put_back_here(&call.app, resolve::uuid(&vm)?).await)
         .on(async |call, PrepareFolder { path }| storages::prepare_here(&call.app, path).await)
         .on(async |call, LookAtDisk { path }| disk_places::look_here(&call, path).await)
+        .on(async |call, FindDisks { known }| overwrites::find_here(call.member.host, known).await)
         .on(async |call, RevertVmHere { vm }| revert::revert_here(&call.app, resolve::uuid(&vm)?).await)
         .on(async |call, ShowSnapshotRoom { vm, copies }| here::room(&call.app, resolve::uuid(&vm)?, copies).await)
         .on(async |call, TakeSnapshotHere { vm, copies }| here::take(&call.app, resolve::uuid(&vm)?, copies).await)

@@ -8,11 +8,11 @@ use std::time::Duration;
 use ev_api::storage::{DiskPlaces, HostPath};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Action, Object, may};
-use ev_core::ids::HostId;
-use ev_core::pool::{Command, DEFAULT_STORAGE, Member as PoolMember, PoolState, StorageChange};
+use ev_core::ids::{DiskId, HostId};
+use ev_core::pool::{DEFAULT_STORAGE, Member as PoolMember, PoolState, Refusal};
 use ev_core::replica_place::{GivenReplica, ReplicaPlace};
 use ev_core::size::DiskSize;
-use ev_core::vm::{DiskConfig, SECTOR_BYTES, Vm};
+use ev_core::vm::{DiskConfig, SECTOR_BYTES};
 use ev_storage::look::Found;
 use ev_storage::{alone, device, folder, look};
 
@@ -22,10 +22,12 @@ use crate::errors::{internal, lacking, refuse};
 use crate::host::clock::timestamp;
 use crate::ops::{Call, resolve};
 use crate::pool::member::Member;
+use crate::pool::refusals;
 use crate::remote;
 
+const WHERE_NOW: &str = "drives can change their names. ev disk-show VM says where those of a VM are now";
 /// How long a host may take to look at a file or device.
-const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LOOK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The places of a new disk, and its size: the one that was asked for, or that of the disk that exists already. `home` is the host on which the
 /// VM runs, or is to run first.
@@ -50,6 +52,7 @@ pub async fn of_new_disk(
         check_source(home, host, existing, &disk.found)?;
         size_bytes = disk.found.size_bytes;
         let given = GivenReplica { path: existing.path.clone(), device: disk.device, overwrites: None };
+        check_owner(&state, None, host.id, &given)?;
         found.insert(host.id, ReplicaPlace::Given(given));
         source = Some((existing, disk.found));
     }
@@ -63,12 +66,13 @@ pub async fn of_new_disk(
                 "name a file or device of the other host for the second replica",
             );
         }
+        let overwrites = Some(disk.found.ends.clone());
+        let given = GivenReplica { path: replica.path.clone(), device: disk.device, overwrites };
+        check_owner(&state, None, host.id, &given)?;
         check_target(replica, &disk.found, size_bytes, source.as_ref())?;
         if !disk.found.is_blank && !places.overwrite {
             return Err(has_data(replica, &disk.found, source.as_ref()));
         }
-        let overwrites = Some(disk.found.ends);
-        let given = GivenReplica { path: replica.path.clone(), device: disk.device, overwrites };
         found.insert(host.id, ReplicaPlace::Given(given));
     }
     if let Some(name) = places.storage.as_ref().filter(|name| *name != DEFAULT_STORAGE) {
@@ -107,63 +111,27 @@ pub fn free_bytes(member: &Member, host: HostId, disk: &DiskConfig) -> Option<u6
     }
 }
 
-/// Notes that these files and devices of a VM may be overwritten as they are now.
-///
-/// # Errors
-/// The VM has no disk there, or nothing can be copied there now.
-pub async fn overwrite(call: &Call, vm: &Vm, targets: &[HostPath]) -> Result<(), ApiError> {
-    if !targets.is_empty() {
-        may_name_files(call)?;
-    }
-    let state = call.state();
-    for target in targets {
-        let host = resolve::host(&state, &target.host)?;
-        let is_it = |(on, given): (HostId, &GivenReplica)| on == host.id && given.path == target.path;
-        let Some((_, disk)) = vm.config.all_disks().find(|(_, disk)| disk.given().any(is_it)) else {
-            let message = format!("{} has no disk on {}", vm.name, in_full(target));
-            return refuse(ErrorCode::NotFound, message, "ev disk-show says where its disks are");
-        };
-        let (host, found) = look(call, &state, target).await?;
-        check_target(target, &found.found, disk.size_bytes, None)?;
-        let overwrites = Some(found.found.ends);
-        let given = GivenReplica { path: target.path.clone(), device: found.device, overwrites };
-        let change = StorageChange::Overwrite { vm: vm.id, disk: disk.id, host: host.id, given };
-        call.propose(Command::Storages { change }).await?;
-    }
-    Ok(())
+/// The pool state checks this too, but only when all members know the rule.
+pub(super) fn check_owner(
+    state: &PoolState,
+    disk: Option<DiskId>,
+    host: HostId,
+    wanted: &GivenReplica,
+) -> Result<(), ApiError> {
+    state.check_drive(disk, host, wanted).map_err(|refusal| refusals::of_state(&refusal).hint(WHERE_NOW))
 }
 
 /// A VM could read everything on a host. So only who may let hosts into the pool, which gives as much, may name files and devices.
-fn may_name_files(call: &Call) -> Result<(), ApiError> {
+pub(super) fn may_name_files(call: &Call) -> Result<(), ApiError> {
     may(&call.caller, Action::GrantAccess, Object::Pool).map_err(lacking)
 }
 
-/// Whether a host can begin its replicas on the files and devices that were named for it, as they are now. `agreed`: those that may be overwritten
-/// in any case.
-///
-/// # Errors
-/// One of them is in use, or has changed since.
-pub async fn check_targets(call: &Call, vm: &Vm, host: &PoolMember, agreed: &[HostPath]) -> Result<(), ApiError> {
-    let state = call.state();
-    let is_agreed = |path: &str| {
-        let is_here = |at: &&HostPath| resolve::host(&state, &at.host).is_ok_and(|named| named.id == host.id);
-        agreed.iter().filter(is_here).any(|at| at.path == path)
-    };
-    for (_, disk) in vm.config.all_disks() {
-        for (_, given) in disk.given().filter(|(on, given)| *on == host.id && !is_agreed(&given.path)) {
-            let target = HostPath { host: host.name.clone(), path: given.path.clone() };
-            let (_, found) = look(call, &state, &target).await?;
-            check_target(&target, &found.found, disk.size_bytes, None)?;
-            if !found.found.is_blank && given.overwrites.as_ref() != Some(&found.found.ends) {
-                return Err(has_data(&target, &found.found, None));
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Has the host of a file or device look at it.
-async fn look<'a>(call: &Call, state: &'a PoolState, at: &HostPath) -> Result<(&'a PoolMember, FoundDisk), ApiError> {
+pub(super) async fn look<'a>(
+    call: &Call,
+    state: &'a PoolState,
+    at: &HostPath,
+) -> Result<(&'a PoolMember, FoundDisk), ApiError> {
     let host = resolve::host(state, &at.host)?;
     let answer = remote::ask(&call.member, host, LookAtDisk { path: at.path.clone() });
     match tokio::time::timeout(LOOK_TIMEOUT, answer).await {
@@ -189,7 +157,7 @@ fn check_source(home: &PoolMember, host: &PoolMember, at: &HostPath, found: &Fou
 }
 
 /// Refuses what the copy can't go to, whatever a person agrees to.
-fn check_target(
+pub(super) fn check_target(
     at: &HostPath,
     found: &Found,
     needed_bytes: u64,
@@ -204,7 +172,7 @@ fn check_target(
 }
 
 /// The copy could go in the wrong direction, so the message describes both sides.
-fn has_data(target: &HostPath, found: &Found, source: Option<&(&HostPath, Found)>) -> ApiError {
+pub(super) fn has_data(target: &HostPath, found: &Found, source: Option<&(&HostPath, Found)>) -> ApiError {
     let source = match source {
         Some((at, found)) => format!("The copy would come from {}", described(at, found)),
         None => "The copy would come from the VM's disk on the other host".to_owned(),
@@ -217,7 +185,7 @@ fn has_data(target: &HostPath, found: &Found, source: Option<&(&HostPath, Found)
     ApiError::new(ErrorCode::Refused, message).hint(hint)
 }
 
-fn in_full(at: &HostPath) -> String {
+pub(super) fn in_full(at: &HostPath) -> String {
     format!("{}:{}", at.host, at.path)
 }
 
@@ -245,8 +213,21 @@ pub async fn look_here(call: &Call, path: String) -> Result<FoundDisk, ApiError>
     let storages = state.folders_on(host).map(|(_, storage)| folder::vms(storage));
     let own: Vec<PathBuf> = storages.chain([config.state_dir.clone(), config.run_dir.clone()]).collect();
     let name = config.name.clone();
-    let work = tokio::task::spawn_blocking(move || look_at(&name, host, &own, Path::new(&path)));
+    let work = tokio::task::spawn_blocking(move || {
+        look_at(&name, host, &own, Path::new(&path)).map_err(|error| with_owner(error, &state, host, path))
+    });
     work.await.map_err(|error| internal("looking at a disk", &error))?
+}
+
+/// A person must not end the use of a disk by one VM, only to be refused afterwards.
+fn with_owner(error: ApiError, state: &PoolState, host: HostId, path: String) -> ApiError {
+    let Ok(device) = device::name(Path::new(&path), host) else { return error };
+    match state.check_drive(None, host, &GivenReplica { path, device, overwrites: None }) {
+        Err(Refusal::ReplicaTaken { vm, .. }) => {
+            ApiError { message: format!("{}. It belongs to a disk of {vm}", error.message), ..error }.hint(WHERE_NOW)
+        }
+        _ => error,
+    }
 }
 
 fn look_at(name: &str, host: HostId, own: &[PathBuf], path: &Path) -> Result<FoundDisk, ApiError> {

@@ -18,7 +18,7 @@ use ev_core::vm::{Level, Vm};
 use super::link_speed;
 use super::placement::least_used;
 use crate::errors::refuse;
-use crate::ops::disks::disk_places;
+use crate::ops::disks::overwrites::Agreed;
 use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::pool::reports::HostStatus;
@@ -145,10 +145,12 @@ pub async fn protect(call: &Call, vm: &str, request: Protect) -> Result<Done, Ap
     let state = member.state();
     let vm = resolve::vm(&state, vm)?;
     let level = level(request.level)?;
-    disk_places::overwrite(&call.unfinished(), vm, &request.overwrite).await?;
+    let agreed = Agreed::check(call, vm, &request.overwrite).await?;
     let hosts = hosts_for(member, &state, vm, level, request.host.as_deref())?;
     if vm.level == level && vm.hosts == hosts {
-        return Ok(Done::noting(vec![format!("{} is at level {} already", vm.name, request.level)]));
+        let mut notes = agreed.propose(call).await?;
+        notes.push(format!("{} is at level {} already", vm.name, request.level));
+        return Ok(Done::noting(notes));
     }
     // Level 3 asks more of a host than the lower levels, under which it may hold the VM already.
     let stays = stays(&state, vm);
@@ -172,8 +174,9 @@ pub async fn protect(call: &Call, vm: &str, request: Protect) -> Result<Done, Ap
         }
     }
     for host in state.hosts().filter(|host| hosts.contains(&host.id) && !vm.hosts.contains(&host.id)) {
-        disk_places::check_targets(call, vm, host, &request.overwrite).await?;
+        agreed.check_others(call, vm, host).await?;
     }
+    let overwritten = agreed.propose(call).await?;
     let command = Command::VmPlace { id: vm.id, level, hosts: hosts.clone() };
     let job = if level == Level::Unprotected {
         call.propose(command).await?;
@@ -182,7 +185,7 @@ pub async fn protect(call: &Call, vm: &str, request: Protect) -> Result<Done, Ap
         jobs::begin(call, vm.id, JobKind::Protect { level: request.level }, Some(command)).await?
     };
     let mut notes = if level == Level::Unprotected { Vec::new() } else { worth_knowing(&state, vm, level) };
-    notes.extend(of_links);
+    notes.extend(overwritten.into_iter().chain(of_links));
     notes.extend(copy_left_behind(&state, vm, request.level, &hosts));
     notes.extend(kept_replicas(&state, vm, &hosts));
     Ok(Done { notes, job })
