@@ -5,6 +5,7 @@ pub mod backups;
 pub mod bridges;
 pub mod consensus_group;
 pub mod drills;
+pub mod drive_names;
 pub mod drives;
 mod expiry;
 pub mod feed;
