@@ -145,3 +145,35 @@ fn a_disk_with_data_becomes_a_protected_vm_and_the_wrong_direction_is_refused() 
     eventually("the disk to be free", LIMIT, || create("second", ["--host", "h1"]));
     assert!(fs::read(&source).expect("it is there") == data && fs::read(&target).expect("it is there") == data);
 }
+
+#[test]
+fn old_data_is_not_put_back_on_a_drive_that_another_vm_has_got_meanwhile() {
+    let lab = TestLab::up(2, 1);
+    let (source, target) = (lab.further("h1", "db.raw"), lab.further("h2", "db.raw"));
+    let (aside, old) = (target.with_extension("aside"), content(0x80));
+    fs::write(&source, content(1)).and_then(|()| fs::write(&target, &old)).unwrap();
+    let pool = Pool::create(&lab);
+    let (from, to) = (format!("h1:{}", source.display()), format!("h2:{}", target.display()));
+    pool.ok("h1", &["vm-create", "db", "--memory", "64", "--existing-disk", &from, "--overwrite", &to]);
+    pool.ok("h1", &["pool-set", "--copy-rate", "1M"]);
+    pool.ok("h1", &["vm-protect", "db", "--level", "2"]);
+    eventually("the copy to begin", LIMIT, || if fs::read(&target).unwrap() == old { Err("not yet") } else { Ok(()) });
+    fs::rename(&target, &aside).unwrap();
+    pool.ok("h1", &["vm-delete", "db", "--yes", "--force"]);
+    pool.ok("h1", &["vm-purge", "db", "--yes"]);
+    wait_for_words(pool, &["host-list"], "still keeps the old data");
+
+    let (new, moved) = (content(0x40), format!("h2:{}", aside.display()));
+    fs::write(&aside, &new).unwrap();
+    pool.ok("h1", &["vm-create", "web", "--memory", "64", "--host", "h2", "--existing-disk", &moved]);
+    fs::rename(&aside, &target).unwrap();
+    wait_for_words(pool, &["host-list"], "belongs to web now");
+    assert!(fs::read(&target).unwrap() == new);
+}
+
+fn wait_for_words(pool: Pool<'_>, arguments: &[&str], words: &str) -> String {
+    eventually(words, LIMIT, || {
+        let said = pool.ev("h1", &[arguments, &["--output", "json"]].concat()).map_err(|failure| failure.to_string())?;
+        if said.contains(words) { Ok(said) } else { Err(said) }
+    })
+}

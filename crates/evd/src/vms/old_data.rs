@@ -4,9 +4,11 @@
 //! If a drive is missing, the host says so and tries again, at least every 10 minutes. It keeps the old data until the
 //! drive has it again, or until a person abandons the data.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ev_core::pool::{Disposal, PoolState};
+use ev_core::pool::{Disposal, PoolState, Refusal};
+use ev_wire::am::AmConfig;
 
 use super::vm::Work;
 use super::{process, replaced};
@@ -35,6 +37,26 @@ impl Attempts {
     }
 }
 
+/// Says so if a drive that waits for its old data belongs to another disk by now. The old data would destroy that disk.
+fn new_owner(state: &PoolState, folder: &Path, config: &AmConfig) -> Option<String> {
+    config.vm.config.all_disks().find_map(|(place, disk)| {
+        let (_, given) = disk.given().find(|(on, _)| *on == config.host)?;
+        let Err(Refusal::ReplicaTaken { vm, .. }) = state.check_drive(Some(disk.id), config.host, given) else {
+            return None;
+        };
+        let metadata = files::metadata(folder, place);
+        (metadata.exists() && replaced::undo_file(folder, place).exists()).then(|| {
+            format!(
+                "a copy for the VM {} had begun to overwrite {}, and this host still keeps the old data. It is not put back, \
+                 because the drive belongs to {vm} now. To give up the old data: rm {}",
+                config.vm.name,
+                given.path,
+                metadata.display()
+            )
+        })
+    })
+}
+
 impl Work {
     /// Restores the data that an unfinished copy has overwritten on files and devices that a person has named. Nothing
     /// else on them is changed. `true`: nothing is left to restore now, so the VM's own files may be removed.
@@ -53,8 +75,12 @@ impl Work {
             if !self.old_data.is_due(Instant::now()) {
                 return false;
             }
-            let (program, config, log) = (app.am_program(), files::am_config(&folder), app.vm_log(self.id));
-            if let Err(error) = process::give_back(&program, &config, &log).await {
+            let (program, file, log) = (app.am_program(), files::am_config(&folder), app.vm_log(self.id));
+            let outcome = match config.as_ref().and_then(|config| new_owner(state, &folder, config)) {
+                Some(why) => Err(anyhow::Error::msg(why)),
+                None => process::give_back(&program, &file, &log).await,
+            };
+            if let Err(error) = outcome {
                 let why = format!("{error:#}");
                 self.old_data.failed(Instant::now());
                 tracing::warn!(vm = %self.id, why, "cannot restore what a copy has overwritten; will retry");

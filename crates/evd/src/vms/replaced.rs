@@ -4,7 +4,7 @@
 //! few blocks would be copied to it, and the replica would be taken for up to date. `ev-am` can't notice this if it did not run meanwhile.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ev_core::ids::{DiskId, HostId};
 use ev_core::vm::VmConfig;
@@ -38,9 +38,14 @@ pub fn forget_given(folder: &Path, config: &AmConfig) -> io::Result<()> {
 
 /// The undo file has old data of the earlier drive, which must never be written to the new one.
 fn forget_device(folder: &Path, place: usize) -> io::Result<()> {
-    durable::put_aside(&files::replica(folder, place).with_added_extension("undo"))?;
+    durable::put_aside(&undo_file(folder, place))?;
     durable::put_aside(&files::metadata(folder, place))?;
     durable::sync_folder(folder)
+}
+
+/// The file that keeps what a copy has overwritten on a person's file or device.
+pub fn undo_file(folder: &Path, place: usize) -> PathBuf {
+    files::replica(folder, place).with_added_extension("undo")
 }
 
 /// The places of the disks for which a person has named another file or device on this host.
