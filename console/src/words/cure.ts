@@ -90,6 +90,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "vm-stuck":
     case "memory-not-held":
     case "vm-trouble":
+    case "drive-unusable":
     case "vm-forked":
       return look("vms", object);
     case "disks-out-of-reach":

@@ -176,6 +176,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     185 BackupKeyPending "The replacement of a recovery key is not finished."
     186 ScheduleIdle "A schedule makes no backups."
     187 SecretKnown "Somebody outside of the pool knows one of its secrets."
+    188 DriveUnusable "A file or drive that a person has named as a disk can't be used."
 }
 
 /// The number of the notification that tells of an event.

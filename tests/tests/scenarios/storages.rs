@@ -171,9 +171,54 @@ fn old_data_is_not_put_back_on_a_drive_that_another_vm_has_got_meanwhile() {
     assert!(fs::read(&target).unwrap() == new);
 }
 
+#[test]
+fn drives_that_swap_their_names_are_found_and_the_advice_overwrites_no_other_vm() {
+    let lab = TestLab::up(2, 1);
+    let (pool, folder) = (Pool::create(&lab), lab.outside("drives"));
+    let [a, b, new] = ["a", "b", "new"].map(|name| LoopDevice::new(&folder.join(name), 64 << 20));
+    let call = |name: &str, drive: &LoopDevice| {
+        let _ = fs::remove_file(folder.join(name));
+        std::os::unix::fs::symlink(&drive.0, folder.join(name)).unwrap();
+        format!("h2:{}", folder.join(name).display())
+    };
+    let source = lab.further("h1", "a.raw");
+    fs::write(&source, content(1)).and_then(|()| fs::write(&b.0, content(0x80))).unwrap();
+    let (from, sdb, sdc) = (format!("h1:{}", source.display()), call("sdb", &a), call("sdc", &b));
+    pool.ok("h1", &["vm-create", "a", "--memory", "64", "--existing-disk", &from, "--replica", &sdb]);
+    pool.ok("h1", &["vm-protect", "a", "--level", "2", "--wait"]);
+    // This drive is the only copy of b.
+    pool.ok("h1", &["vm-create", "b", "--memory", "64", "--host", "h2", "--existing-disk", &sdc]);
+    pool.ok("h1", &["vm-start", "a", "--wait"]);
+    let overwrite = |path: &str| pool.ev("h1", &["vm-protect", "a", "--level", "2", "--overwrite", path]);
+
+    lab.kill("h2").unwrap();
+    pool.wait_vm("h1", "a", "the loss of a replica", LIMIT, |vm| vm.standby.is_none());
+    let _ = (call("sdb", &b), call("sdc", &a));
+    lab.start("h2").unwrap();
+    pool.wait_in_sync("h1", "a", LIMIT);
+    let refusal = overwrite(&sdb).unwrap_err().message;
+    assert!(refusal.contains("belongs to a disk of b"), "{refusal}");
+    wait_for_words(pool, &["event-list"], &format!("its drive on h2 is now {},", a.0));
+    wait_for_words(pool, &["disk-show", "b"], &format!("\"{}\"", b.0));
+    pool.ok("h1", &["vm-start", "b", "--wait"]);
+    pool.ok("h1", &["vm-force-off", "b", "--wait"]);
+
+    lab.kill("h2").unwrap();
+    pool.wait_vm("h1", "a", "the loss of a replica", LIMIT, |vm| vm.standby.is_none());
+    drop(a);
+    lab.start("h2").unwrap();
+    let alerts = wait_for_words(pool, &["alert-list"], "a can't use its drive on h2");
+    assert!(alerts.contains("ev vm-protect a --level 2 --overwrite HOST:NEW-DRIVE"), "{alerts}");
+    assert!(overwrite(&sdb).unwrap_err().message.contains("belongs to a disk of b"));
+    overwrite(&format!("h2:{}", new.0)).unwrap();
+    pool.wait_in_sync("h1", "a", LIMIT);
+    assert!(fs::read(&new.0).unwrap() == content(1) && fs::read(&b.0).unwrap() == content(0x80));
+}
+
 fn wait_for_words(pool: Pool<'_>, arguments: &[&str], words: &str) -> String {
     eventually(words, LIMIT, || {
-        let said = pool.ev("h1", &[arguments, &["--output", "json"]].concat()).map_err(|failure| failure.to_string())?;
+        let said =
+            pool.ev("h1", &[arguments, &["--output", "json"]].concat()).map_err(|failure| failure.to_string())?;
         if said.contains(words) { Ok(said) } else { Err(said) }
     })
 }

@@ -195,7 +195,7 @@ impl Master {
         let (before, mut waiting) = (std::mem::take(&mut self.held_back), Vec::new());
         for (key, kind) in new {
             let wait = match kind {
-                AlertKind::LinkPortsBlocked { .. } => SILENCE * 2,
+                AlertKind::LinkPortsBlocked { .. } | AlertKind::DriveUnusable { .. } => SILENCE * 2,
                 AlertKind::HostDown { .. } | AlertKind::DaemonSilent { .. } => DAEMON_RESTART,
                 // It has waited already.
                 AlertKind::MemoryNotHeld { .. } => continue,
@@ -284,7 +284,10 @@ impl Master {
             let lacking = lacking.filter(|kind| !is_of_maintenance(kind, vm, state, wanted.unix_ms));
             let lacking = lacking.filter(|kind| !self.is_first_copy(now, kind, vm, state));
             let causes = [self.failing(vm), self.refused_in_vain(vm.id, state), lacking, old_machine(vm, state)];
-            for kind in causes.into_iter().flatten().chain(self.troubles(vm, state)) {
+            let alive = vm.hosts.iter().filter(|host| self.host_view(now, **host, state) == HostView::Alive);
+            let reports = alive.filter_map(|host| self.last_report(vm.id, *host));
+            let drives = reports.flat_map(|(_, report)| unusable_drives(vm, report, state));
+            for kind in causes.into_iter().flatten().chain(self.troubles(vm, state)).chain(drives) {
                 wanted.add(&vm.name, kind);
             }
         }
@@ -415,6 +418,21 @@ fn unused_replicas(vm: &Vm, report: &AmReport) -> Vec<String> {
         Some(format!("disk {place}: this host's replica is not used: {}", failed.trouble.as_ref()?))
     };
     vm.config.all_disks().filter_map(why).collect()
+}
+
+/// The files and devices of a person that a host can't open. A drive that fails while it is open has an alert of its own.
+fn unusable_drives(vm: &Vm, report: &AmReport, state: &PoolState) -> Vec<AlertKind> {
+    let fails = report.troubles.iter().any(|trouble| About::of(trouble) == About::OwnStorage);
+    if fails || state.features < FeatureLevel::KNOWN_DRIVES {
+        return Vec::new();
+    }
+    let alert = |(index, disk): (usize, &DiskConfig)| {
+        let (host, _) = disk.given().find(|(host, _)| *host == report.host)?;
+        let told = report.disks.iter().find(|told| told.disk == disk.id && told.local == ReplicaState::Failed)?;
+        let (why, host_name) = (told.trouble.clone().filter(|_| told.missing_room.is_none())?, state.member_name(host));
+        Some(AlertKind::DriveUnusable { vm: vm.id, disk: disk.id, index, host, host_name, why })
+    };
+    vm.config.all_disks().filter_map(alert).collect()
 }
 
 /// What became of a VM when a host of it was left behind.

@@ -11,6 +11,7 @@ use crate::ids::HostId;
 use crate::mirror::Trouble;
 use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, protect, protected, upgraded, vm_id};
 use crate::pool::{Causes, Command, PoolState, Story};
+use crate::replica_place::{GivenReplica, ReplicaPlace};
 use crate::report::{AmReport, DiskReport, GuestState, ReplicaState};
 use crate::troubles::{Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
 
@@ -261,6 +262,20 @@ fn a_replica_that_the_active_host_can_not_open_is_an_alert_with_the_reason() {
     site.pass(15);
     let [alert] = &site.told()[..] else { panic!("{:?}", site.told()) };
     assert!(alert.message.contains("/dev/sdb has data"), "{alert:?}");
+}
+
+#[test]
+fn a_drive_that_is_gone_is_the_one_alert_of_its_vm_and_is_named() {
+    let (mut site, disk) = (Site::new(), disk_id(1, 0));
+    let given = GivenReplica { path: "/dev/sdb".to_owned(), device: None, overwrites: None };
+    site.state.vms.get_mut(&vm_id(1)).unwrap().config.disks[0].storages.insert(H1, ReplicaPlace::Given(given));
+    site.state.start(1, H2, true);
+    site.state.must(site.state.change(1, AuthorityChange::ReplicaLost { disk, host: H1 }));
+    let trouble = Some("/dev/sdb is not there".to_owned());
+    site.disks = vec![DiskReport { trouble, ..DiskReport::new(disk, ReplicaState::Failed) }];
+    site.pass(15);
+    let [alert] = &site.told()[..] else { panic!("{:?}", site.told()) };
+    assert_eq!(alert.message, "disk 0 can't use its drive on h1: /dev/sdb is not there");
 }
 
 #[test]

@@ -99,6 +99,7 @@ impl AlertKind {
             Self::NoRedundancy { .. } => REDUNDANCY_ACTION.into(),
             Self::MemoryNotHeld { lack, .. } => lack.action().into(),
             Self::VmTrouble { host, trouble, .. } => trouble_action(About::of(trouble), host, object),
+            Self::DriveUnusable { host_name, .. } => trouble_action(About::Other, host_name, object),
             Self::RoomMissing { host_name, .. } => room_action(host_name),
             Self::ReplicasDiffer { outcome, index, .. } => difference_action(outcome, *index, object),
             Self::BlocksReplaced { vm, index, host_name, .. } => replaced_action(*vm, *index, host_name, object),

@@ -219,6 +219,9 @@ pub enum AlertKind {
     MemoryNotHeld { vm: VmId, lack: MemoryLack },
     #[display("{host}: {trouble}")]
     VmTrouble { vm: VmId, number: usize, host: String, trouble: String },
+    /// A file or device that a person has named. `why` names it, and says what to do.
+    #[display("disk {index} can't use its drive on {host_name}: {why}")]
+    DriveUnusable { vm: VmId, disk: DiskId, index: usize, host: HostId, host_name: String, why: String },
     #[display("{}", room_text(storage.as_deref(), host_name, *mib, *waits))]
     RoomMissing {
         vm: VmId,
@@ -385,6 +388,7 @@ impl AlertKind {
             Self::DisksOutOfReach { vm, .. } => format!("vm-stranded/{vm}"),
             Self::NoRedundancy { vm, .. } | Self::MemoryNotHeld { vm, .. } => format!("vm-simplex/{vm}"),
             Self::VmTrouble { vm, number, .. } => format!("vm-trouble/{vm}/{number}"),
+            Self::DriveUnusable { disk, host, .. } => format!("drive-unusable/{disk}/{host}"),
             Self::RoomMissing { vm, host, .. } => format!("vm-room/{vm}/{host}"),
             Self::ReplicasDiffer { disk, .. } => format!("disk-differs/{disk}"),
             Self::BlocksReplaced { disk, host, .. } => format!("disk-replaced/{disk}/{host}"),

@@ -61,6 +61,7 @@ impl AlertKind {
             Self::HostsSilent => return format!("all hosts of {object} are silent"),
             Self::ReplicasDiffer { .. } => return format!("the replicas of {object} differ"),
             Self::VmTrouble { host, trouble, .. } => return trouble_title(About::of(trouble), host, object),
+            Self::DriveUnusable { host_name, .. } => return format!("{object} can't use its drive on {host_name}"),
             Self::HostDown { .. } | Self::HostAwaited { .. } => "is down",
             Self::HostOutOfService { .. } => "is out of service",
             Self::HostRunsTwice { .. } => "runs on two machines",
@@ -138,7 +139,7 @@ fn rank(kind: &AlertKind) -> Option<u8> {
         AlertKind::SystemDiskFails { .. } | AlertKind::NetworkSilent { .. } | AlertKind::GuestsEmulated { .. } => 1,
         AlertKind::StorageAway { .. } | AlertKind::StorageLow { urgent: true, .. } => 2,
         AlertKind::VmTrouble { trouble, .. } if About::of(trouble) == About::OwnStorage => 3,
-        AlertKind::RoomMissing { .. } => 4,
+        AlertKind::RoomMissing { .. } | AlertKind::DriveUnusable { .. } => 4,
         AlertKind::NetworkFaulty { .. } => 5,
         AlertKind::LinkPortsBlocked { .. } => 6,
         AlertKind::VmTrouble { trouble, .. } if About::of(trouble) == About::OtherStorage => 7,
@@ -198,9 +199,10 @@ impl<'a> Causes<'a> {
             (AlertKind::StorageLow { host, storage, .. }, AlertKind::RoomMissing { host: on, storage: full, .. }) => {
                 (host, storage) == (on, full)
             }
-            (AlertKind::StorageAway { host, storage: None, .. }, AlertKind::SnapshotsLacking { host: on, .. }) => {
-                host == on
-            }
+            (
+                AlertKind::StorageAway { host, storage: None, .. },
+                AlertKind::SnapshotsLacking { host: on, .. } | AlertKind::DriveUnusable { host: on, .. },
+            ) => host == on,
             (
                 AlertKind::HostDown { host }
                 | AlertKind::HostAwaited { host }
@@ -216,7 +218,12 @@ impl<'a> Causes<'a> {
             (AlertKind::VmTrouble { host, trouble, .. }, _) if About::of(trouble) == About::OwnStorage => {
                 self.state.member_named(host).is_some_and(|host| on(host.id).is_some())
             }
-            (AlertKind::VmTrouble { vm, .. } | AlertKind::RoomMissing { vm, .. }, _) => kind.lacking_vm() == Some(*vm),
+            (
+                AlertKind::VmTrouble { vm, .. }
+                | AlertKind::RoomMissing { vm, .. }
+                | AlertKind::DriveUnusable { vm, .. },
+                _,
+            ) => kind.lacking_vm() == Some(*vm),
             (AlertKind::NetworkFaulty { host_ids, fault, .. }, _) => {
                 *fault != PathFault::Loss && lacking.is_some_and(|vm| vm.hosts.is_subset(host_ids))
             }
