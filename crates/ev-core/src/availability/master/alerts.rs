@@ -214,7 +214,7 @@ impl Master {
     fn alerts_of_receivers(&self, state: &PoolState, wanted: &mut Wanted) {
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
         for name in state.receivers.keys() {
-            let tried = self.receivers.get(name);
+            let tried = self.findings.receiver(name);
             let why = tried.cloned().flatten().unwrap_or_default();
             let kind = AlertKind::ReceiverAway { receiver: name.clone(), why };
             match state.alerts.get_key_value(&kind.key()) {
@@ -234,8 +234,8 @@ impl Master {
                 Some(Some(why)) => wanted.add(&host.name, alert(host.id, why.clone())),
             };
         for host in state.hosts() {
-            raise(host, self.audit_trouble.get(&host.id), |host, why| AlertKind::AuditTrailFails { host, why });
-            raise(host, self.kvm_trouble.get(&host.id), |host, why| AlertKind::KvmTrialFails { host, why });
+            raise(host, self.findings.audit_trouble(host.id), |host, why| AlertKind::AuditTrailFails { host, why });
+            raise(host, self.findings.kvm_trouble(host.id), |host, why| AlertKind::KvmTrialFails { host, why });
         }
     }
 

@@ -5,7 +5,7 @@ pub use ev_types::continuation::Branch;
 
 use super::Master;
 use super::alerts::Wanted;
-use crate::ids::{HostId, VmId};
+use crate::ids::VmId;
 use crate::pool::{AlertKind, Member, PoolState, Side};
 
 const MIB: u64 = 1 << 20;
@@ -24,22 +24,9 @@ pub struct Fork {
 }
 
 impl Master {
-    /// Whether a host reaches the isolation address. `None`: the pool has none, or the host does not say.
-    pub fn host_reaches_isolation(&mut self, host: HostId, reaches: Option<bool>) {
-        match reaches {
-            Some(reaches) => self.reaches_isolation.insert(host, reaches),
-            None => self.reaches_isolation.remove(&host),
-        };
-    }
-
-    /// A host that has continued the pool as well, if one was met.
-    pub fn met_fork(&mut self, fork: Option<Fork>) {
-        self.fork = fork;
-    }
-
     /// Whether a host answers, and has continued the pool as well.
     pub(super) fn has_forked(&self, host: &Member) -> bool {
-        self.fork.as_ref().is_some_and(|fork| fork.there.host == host.name)
+        self.findings.fork().is_some_and(|fork| fork.there.host == host.name)
     }
 
     pub(super) fn alerts_of_isolation(&self, state: &PoolState, wanted: &mut Wanted) {
@@ -47,13 +34,13 @@ impl Master {
         let address = state.settings.isolation_address.filter(|_| state.decides_by_isolation());
         for (host, address) in state.hosts().filter_map(|host| Some((host, address?))) {
             let kind = AlertKind::IsolationAddressSilent { host: host.id, address };
-            match self.reaches_isolation.get(&host.id) {
+            match self.findings.reaches_isolation(host.id) {
                 Some(true) => {}
                 Some(false) => wanted.add(&host.name, kind),
                 None => wanted.keep(state.alerts.get_key_value(&kind.key())),
             }
         }
-        let Some(Fork { here, there }) = &self.fork else { return };
+        let Some(Fork { here, there }) = self.findings.fork() else { return };
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
         wanted.add(pool, AlertKind::PoolForked { other: there.host.clone() });
         let is_changed = |vm: &VmId| [here, there].iter().any(|side| side.changed_bytes.contains_key(vm));

@@ -22,6 +22,7 @@
 mod alerts;
 mod comparisons;
 mod deletions;
+mod findings;
 mod guests;
 mod hardware;
 mod hosts;
@@ -72,12 +73,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::authority::{AuthorityChange, Power};
-use crate::detour::UplinkReport;
-use crate::ids::{Generation, HostId, MemberId, SnapshotId, StorageId, VmId};
+use crate::ids::{Generation, HostId, MemberId, SnapshotId, VmId};
 use crate::pool::{Command, PoolState};
-use crate::report::{AmReport, PutAside};
+use crate::report::AmReport;
 use crate::time::Instant;
-use crate::troubles::HostTroubles;
 use crate::vm::{Level, Vm};
 
 pub use hosts::{HostView, Path};
@@ -139,36 +138,12 @@ pub struct Master {
     silent_voters: BTreeMap<MemberId, Instant>,
     /// The members that answer. Empty: they were not asked yet.
     tried: BTreeMap<MemberId, voters::Tried>,
-    /// What each host's daemon has found; nothing is known of a host that is not in here.
-    troubles: BTreeMap<HostId, HostTroubles>,
     /// Since when each alert waits that is not raised yet, by its key.
     held_back: BTreeMap<String, Instant>,
     /// Since when a guest at level 3 has run without a host that could go on from its memory.
     without_memory_since: BTreeMap<VmId, Instant>,
-    /// What each host has put aside; nothing is known of a host that is not in here.
-    put_aside: BTreeMap<HostId, Vec<PutAside>>,
     /// When a host with less than its reserve first and last had a snapshot that Evenkeel took for its own use.
     own_snapshot_seen: BTreeMap<HostId, (Instant, Instant)>,
-    /// Why each host can't use the storage of its replicas, if so; nothing is known of a host that is not in here.
-    storage_away: BTreeMap<HostId, Option<String>>,
-    /// Why each host can't write its audit trail, with the same gaps.
-    audit_trouble: BTreeMap<HostId, Option<String>>,
-    /// The same for the trial of KVM.
-    kvm_trouble: BTreeMap<HostId, Option<String>>,
-    /// How full each host's storage is, with the same gaps.
-    storage: BTreeMap<HostId, Storage>,
-    /// The space that snapshots have for themselves on each host, with the same gaps.
-    snapshot_bytes: BTreeMap<HostId, BTreeMap<SnapshotId, u64>>,
-    /// How the folders of the storages on each host are, with the same gaps.
-    folders: BTreeMap<HostId, BTreeMap<StorageId, FolderView>>,
-    /// How each host is connected with the networks of VMs, with the same gaps.
-    uplinks: BTreeMap<HostId, Vec<UplinkReport>>,
-    /// Whether each host reaches the isolation address, with the same gaps.
-    reaches_isolation: BTreeMap<HostId, bool>,
-    /// The pool has two histories, and another host has the other one.
-    fork: Option<Fork>,
-    /// Why receivers can't be told of alerts, by name; `None` for those that can.
-    receivers: BTreeMap<String, Option<String>>,
     /// Since when hosts report nothing of a copy that they should have.
     missing_copies: BTreeMap<(SnapshotId, HostId), Instant>,
     /// When this host first saw each set of files that are kept.
@@ -177,6 +152,7 @@ pub struct Master {
     empty_since: BTreeMap<HostId, Instant>,
     /// Since when the VMs are off that were shut down for a host.
     off_since: BTreeMap<VmId, Instant>,
+    findings: findings::Findings,
 }
 
 impl Master {
@@ -203,25 +179,14 @@ impl Master {
             waiting_since: BTreeMap::new(),
             silent_voters: BTreeMap::new(),
             tried: BTreeMap::new(),
-            troubles: BTreeMap::new(),
             held_back: BTreeMap::new(),
             without_memory_since: BTreeMap::new(),
-            put_aside: BTreeMap::new(),
             own_snapshot_seen: BTreeMap::new(),
-            storage_away: BTreeMap::new(),
-            audit_trouble: BTreeMap::new(),
-            kvm_trouble: BTreeMap::new(),
-            storage: BTreeMap::new(),
-            snapshot_bytes: BTreeMap::new(),
-            folders: BTreeMap::new(),
-            uplinks: BTreeMap::new(),
-            reaches_isolation: BTreeMap::new(),
-            fork: None,
-            receivers: BTreeMap::new(),
             missing_copies: BTreeMap::new(),
             deletions: BTreeMap::new(),
             empty_since: BTreeMap::new(),
             off_since: BTreeMap::new(),
+            findings: findings::Findings::default(),
         }
     }
 
@@ -258,21 +223,6 @@ impl Master {
         for voter in silent {
             self.silent_voters.entry(*voter).or_insert(now);
         }
-    }
-
-    /// Which receivers were tried, and why those can't be told of alerts that can't.
-    pub fn receivers_tried(&mut self, receivers: BTreeMap<String, Option<String>>) {
-        self.receivers = receivers;
-    }
-
-    /// Why a host can't write its audit trail, if so.
-    pub fn host_audit_trouble(&mut self, host: HostId, why: Option<String>) {
-        self.audit_trouble.insert(host, why);
-    }
-
-    /// A host that has had KVM reports why its trial guest does not finish, or that it does.
-    pub fn host_kvm_trouble(&mut self, host: HostId, why: Option<String>) {
-        self.kvm_trouble.insert(host, why);
     }
 
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member
@@ -376,16 +326,7 @@ impl Master {
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
         self.pending.retain(|vm, pending| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == pending.seen));
         self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
-        self.put_aside.retain(|host, _| state.members.contains_key(host));
-        self.storage_away.retain(|host, _| state.members.contains_key(host));
-        self.audit_trouble.retain(|host, _| state.members.contains_key(host));
-        self.troubles.retain(|host, _| state.members.contains_key(host));
-        self.kvm_trouble.retain(|host, _| state.members.contains_key(host));
-        self.storage.retain(|host, _| state.members.contains_key(host));
-        self.snapshot_bytes.retain(|host, _| state.members.contains_key(host));
-        self.uplinks.retain(|host, _| state.members.contains_key(host));
-        self.folders.retain(|host, _| state.members.contains_key(host));
-        self.reaches_isolation.retain(|host, _| state.members.contains_key(host));
+        self.findings.forget_what_is_gone(state);
         // Whoever made the change: the next decision is made from a newer record.
         self.refused.retain(|vm, refused| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == refused.seen));
         self.heard.retain(|(host, _), _| state.members.contains_key(host));

@@ -32,7 +32,7 @@ impl Master {
                 let since = missing.remove(&(*id, host)).unwrap_or(now);
                 let is_fresh = now.since(*at) < REPORT_FRESH;
                 // Its replicas can lie on other storages, which are there.
-                let is_away = matches!(self.storage_away.get(&host), Some(Some(_)));
+                let is_away = matches!(self.findings.storage_away(host), Some(Some(_)));
                 match change_of(*id, snapshot, host, report) {
                     Told::AsKnown => {}
                     Told::Changed(change) => out.push(Command::Snapshot { id: *id, change }),

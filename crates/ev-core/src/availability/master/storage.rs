@@ -3,14 +3,13 @@
 use super::Master;
 use super::alerts::Wanted;
 use super::hosts::HostView;
-use crate::ids::{HostId, SnapshotId, StorageId};
+use crate::ids::HostId;
 use crate::pool::{AlertKind, LargeSnapshot, Member, PoolState, Severity};
 use crate::report::MissingRoom;
 use crate::time::Instant;
 use crate::vm::Vm;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 
 /// The reserve: this part of a host's storage stays free for what running VMs write, and at least so many bytes.
 const RESERVE_PERCENT: u64 = 5;
@@ -70,26 +69,11 @@ impl Storage {
 }
 
 impl Master {
-    /// What a host's daemon says of its storage; replaces what was known.
-    pub fn host_storage(&mut self, host: HostId, storage: Storage) {
-        self.storage.insert(host, storage);
-    }
-
-    /// The space that each snapshot has for itself on a host; replaces what was known.
-    pub fn host_snapshots(&mut self, host: HostId, bytes: BTreeMap<SnapshotId, u64>) {
-        self.snapshot_bytes.insert(host, bytes);
-    }
-
-    /// What a host's daemon says of the folders of storages; replaces what was known.
-    pub fn host_folders(&mut self, host: HostId, folders: BTreeMap<StorageId, FolderView>) {
-        self.folders.insert(host, folders);
-    }
-
     pub(super) fn alerts_of_storage(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            self.alert_of_room(host, None, self.storage.get(&host.id).copied(), state, wanted);
+            self.alert_of_room(host, None, self.findings.storage().get(&host.id).copied(), state, wanted);
             for (name, folder) in state.folders_on(host.id) {
-                let view = self.folders.get(&host.id).and_then(|folders| folders.get(&folder.id));
+                let view = self.findings.folders(host.id).and_then(|folders| folders.get(&folder.id));
                 self.alert_of_room(host, Some(name), view.and_then(|view| view.room), state, wanted);
             }
         }
@@ -127,7 +111,7 @@ impl Master {
 
     /// A person can delete them to free space.
     fn largest_snapshots(&self, host: HostId, state: &PoolState) -> Vec<LargeSnapshot> {
-        let sizes = self.snapshot_bytes.get(&host).into_iter().flatten();
+        let sizes = self.findings.snapshot_bytes(host).into_iter().flatten();
         let mut found: Vec<LargeSnapshot> = sizes
             .filter_map(|(id, bytes)| {
                 let snapshot = state.snapshots.get(id).filter(|snapshot| snapshot.is_listed())?;

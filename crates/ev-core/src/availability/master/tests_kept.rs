@@ -1,9 +1,10 @@
 //! Deleted VMs go when their time is over, and disks that were put aside are an alert.
 
+use super::Master;
 use super::tests::at;
-use super::{Master, PutAside};
 use crate::pool::fixtures::{H1, H2, protected, vm_id};
 use crate::pool::{Command, PoolState, Stranger};
+use crate::report::PutAside;
 
 const DAY_MS: u64 = 24 * 3_600 * 1_000;
 

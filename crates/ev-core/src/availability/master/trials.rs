@@ -11,22 +11,22 @@ use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{AlertKind, Member, PoolState};
 use crate::time::Instant;
-use crate::troubles::{About, DoubtfulDrive, Firewall, HostTroubles, ManagedUplink, PathFault};
+use crate::troubles::{About, DoubtfulDrive, Firewall, ManagedUplink, PathFault};
 use crate::vm::Vm;
 
 impl Master {
-    /// What a host's daemon has found; replaces what was known.
-    pub fn host_troubles(&mut self, host: HostId, troubles: HostTroubles) {
-        self.troubles.insert(host, troubles);
-    }
-
     pub(super) fn alerts_of_trials(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
         let is_alive = |host: HostId| self.host_view(now, host, state) == HostView::Alive && !state.is_at_rest(host);
         self.alerts_of_paths(now, state, wanted);
         self.alerts_of_drives(state, wanted);
         for host in state.hosts().filter(|host| is_alive(host.id)) {
             self.alerts_of_own_trials(host, state, wanted);
-            if self.troubles.iter().any(|(other, found)| is_alive(*other) && found.doubled.contains(&host.id)) {
+            if self
+                .findings
+                .troubles()
+                .iter()
+                .any(|(other, found)| is_alive(*other) && found.doubled.contains(&host.id))
+            {
                 wanted.add(&host.name, AlertKind::HostRunsTwice { host: host.id });
             }
             let reports = |vm: &Vm, on: HostId, about: About| {
@@ -55,7 +55,7 @@ impl Master {
             return;
         }
         for host in state.hosts() {
-            let drives = self.troubles.get(&host.id).and_then(|troubles| troubles.drives.as_ref());
+            let drives = self.findings.troubles().get(&host.id).and_then(|troubles| troubles.drives.as_ref());
             wanted.keep(state.alerts_where(|kind| {
                 let AlertKind::DriveUnhealthy { host: of, device, serial, .. } = kind else { return false };
                 let is_same = |drive: &DoubtfulDrive| {
@@ -72,7 +72,7 @@ impl Master {
     }
 
     fn alerts_of_own_trials(&self, host: &Member, state: &PoolState, wanted: &mut Wanted) {
-        let Some(troubles) = self.troubles.get(&host.id) else {
+        let Some(troubles) = self.findings.troubles().get(&host.id) else {
             return wanted.keep(state.alerts_where(|kind| match kind {
                 AlertKind::FirewallDropsFrames { host: of, .. }
                 | AlertKind::UplinkManaged { host: of, .. }
@@ -96,14 +96,14 @@ impl Master {
     fn alerts_of_paths(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
         let is_alive = |host: HostId| self.host_view(now, host, state) == HostView::Alive;
         let mut found: BTreeMap<u8, (PathFault, BTreeSet<HostId>)> = BTreeMap::new();
-        for (from, troubles) in self.troubles.iter().filter(|(from, _)| is_alive(**from)) {
+        for (from, troubles) in self.findings.troubles().iter().filter(|(from, _)| is_alive(**from)) {
             for bad in troubles.paths.iter().filter(|bad| is_alive(bad.to) && state.members.contains_key(&bad.to)) {
                 let (fault, hosts) = found.entry(bad.path).or_insert((bad.fault, BTreeSet::new()));
                 *fault = bad.fault.max(*fault);
                 hosts.extend([*from, bad.to]);
             }
         }
-        if !self.troubles.contains_key(&self.me) {
+        if !self.findings.troubles().contains_key(&self.me) {
             wanted.keep(state.alerts_where(|kind| matches!(kind, AlertKind::NetworkFaulty { .. })));
         }
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());

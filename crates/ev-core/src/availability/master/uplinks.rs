@@ -2,19 +2,12 @@
 
 use super::Master;
 use super::alerts::Wanted;
-use crate::detour::UplinkReport;
-use crate::ids::HostId;
 use crate::pool::{AlertKind, PoolState};
 
 impl Master {
-    /// What a host's daemon says of its uplinks; replaces what was known.
-    pub fn host_uplinks(&mut self, host: HostId, uplinks: Vec<UplinkReport>) {
-        self.uplinks.insert(host, uplinks);
-    }
-
     pub(super) fn alerts_of_uplinks(&self, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            let Some(uplinks) = self.uplinks.get(&host.id) else {
+            let Some(uplinks) = self.findings.uplinks(host.id) else {
                 let of_host =
                     |kind: &AlertKind| matches!(kind, AlertKind::UplinkDown { host: of, .. } if *of == host.id);
                 wanted.keep(state.alerts.iter().filter(|(_, alert)| alert.kind.as_ref().is_some_and(of_host)));
