@@ -32,6 +32,9 @@ const WITHOUT_MEMORY: Duration = Duration::from_secs(10);
 /// Hosts find a fault of a path or a storage within this time, and report it.
 const CAUSE_FOUND: Duration = Duration::from_secs(12);
 
+/// A host that has just joined, or is new to this master, may take so long until its first heartbeat.
+const ARRIVAL: Duration = Duration::from_secs(10);
+
 /// What is wrong now.
 pub(super) struct Wanted {
     pub(super) unix_ms: u64,
@@ -211,10 +214,23 @@ impl Master {
         }
     }
 
+    /// Notes since when hosts that were never heard are awaited.
+    pub(super) fn note_newcomers(&mut self, now: Instant, state: &PoolState) {
+        let is_heard = |id| self.seen.hosts.was_ever_heard(id);
+        let awaited = |id| self.awaited.get(&id).copied().unwrap_or(now);
+        let never_heard = state.hosts().map(|host| host.id).filter(|id| !is_heard(*id));
+        self.awaited = never_heard.map(|id| (id, awaited(id))).collect();
+    }
+
+    /// It is silent because it has not begun to speak yet.
+    pub(super) fn is_on_its_way(&self, now: Instant, host: HostId) -> bool {
+        self.awaited.get(&host).is_some_and(|since| now.since(*since) < ARRIVAL)
+    }
+
     fn alerts_of_receivers(&self, state: &PoolState, wanted: &mut Wanted) {
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
         for name in state.receivers.keys() {
-            let tried = self.findings.receiver(name);
+            let tried = self.seen.findings.receiver(name);
             let why = tried.cloned().flatten().unwrap_or_default();
             let kind = AlertKind::ReceiverAway { receiver: name.clone(), why };
             match state.alerts.get_key_value(&kind.key()) {
@@ -234,8 +250,11 @@ impl Master {
                 Some(Some(why)) => wanted.add(&host.name, alert(host.id, why.clone())),
             };
         for host in state.hosts() {
-            raise(host, self.findings.audit_trouble(host.id), |host, why| AlertKind::AuditTrailFails { host, why });
-            raise(host, self.findings.kvm_trouble(host.id), |host, why| AlertKind::KvmTrialFails { host, why });
+            raise(host, self.seen.findings.audit_trouble(host.id), |host, why| AlertKind::AuditTrailFails {
+                host,
+                why,
+            });
+            raise(host, self.seen.findings.kvm_trouble(host.id), |host, why| AlertKind::KvmTrialFails { host, why });
         }
     }
 
@@ -255,7 +274,7 @@ impl Master {
                 let kind = AlertKind::HostDown { host: host.id };
                 if self.is_on_its_way(now, host.id) {
                     wanted.keep(state.alerts.get_key_value(&kind.key()));
-                } else if self.has_reporting_vms(now, host.id, state) {
+                } else if self.seen.at(now, state).has_reporting_vms(host.id) {
                     wanted.add(&host.name, AlertKind::DaemonSilent { host: host.id });
                 } else {
                     wanted.add(&host.name, kind);
@@ -324,21 +343,14 @@ impl Master {
 
     /// The networks on which a host, though alive, has not been heard for long.
     fn silent_paths(&self, now: Instant, host: &Member) -> Vec<Path> {
-        let Some(awake) = self.awake_since.filter(|_| host.id != self.me) else { return Vec::new() };
-        let could_be_heard_since = self.first_heard.get(&host.id).copied().map_or(awake, |first| first.max(awake));
         let paths = (0..=u8::try_from(host.private.len()).unwrap_or(u8::MAX)).map(Path);
-        paths
-            .filter(|path| {
-                let last = self.heard.get(&(host.id, *path)).copied().unwrap_or_default();
-                now.since(last.max(could_be_heard_since)) >= SILENCE
-            })
-            .collect()
+        paths.filter(|path| self.seen.hosts.silence_on(now, host.id, *path) >= SILENCE).collect()
     }
 
     fn failing(&self, vm: &Vm) -> Option<AlertKind> {
         let times = self.failures(vm.id);
         let active = vm.authority.active?;
-        let (_, report) = self.reports.get(&(vm.id, active))?;
+        let (_, report) = self.last_report(vm.id, active)?;
         let ended = matches!(report.guest, GuestState::Ended { .. });
         let why = match &report.guest {
             GuestState::Ended { cause: EndCause::Crashed(why) | EndCause::StartFailed(why), .. } => why.as_str(),
@@ -356,7 +368,8 @@ impl Master {
     fn disks_out_of_reach(&self, now: Instant, vm: &Vm, state: &PoolState) -> Option<AlertKind> {
         let dead = |host: HostId| self.host_view(now, host, state) == HostView::Dead;
         let wished = matches!(vm.desired, Desired::Running | Desired::Reboot | Desired::ForceReboot);
-        let holders: Vec<HostId> = vm.hosts.iter().copied().filter(|host| self.has_newest_disks(vm, *host)).collect();
+        let holders: Vec<HostId> =
+            vm.hosts.iter().copied().filter(|host| self.seen.at(now, state).has_newest_disks(vm, *host)).collect();
         let is_stuck = wished && vm.level != Level::Unprotected && holders.iter().all(|host| dead(*host));
         let names = || holders.iter().map(|host| state.member_name(*host)).collect();
         is_stuck.then(|| AlertKind::DisksOutOfReach { vm: vm.id, hosts: names() })
@@ -378,7 +391,7 @@ impl Master {
             return None;
         }
         let active = vm.authority.active?;
-        let level3 = self.reports.get(&(vm.id, active)).and_then(|(_, report)| report.level3.as_ref());
+        let level3 = self.last_report(vm.id, active).and_then(|(_, report)| report.level3.as_ref());
         let standby = vm.authority.standby.map(|host| state.member_name(host)).unwrap_or_default();
         let lack = match level3.map(|report| &report.state) {
             Some(Level3State::Synchronising | Level3State::Joining | Level3State::Protected) => {
@@ -396,7 +409,7 @@ impl Master {
     fn troubles(&self, vm: &Vm, state: &PoolState) -> Vec<AlertKind> {
         let mut troubles = Vec::new();
         for host in &vm.hosts {
-            let Some((_, report)) = self.reports.get(&(vm.id, *host)) else { continue };
+            let Some((_, report)) = self.last_report(vm.id, *host) else { continue };
             for trouble in report.troubles.iter().cloned().chain(unused_replicas(vm, report)) {
                 let (number, host) = (troubles.len(), state.member_name(*host));
                 troubles.push(AlertKind::VmTrouble { vm: vm.id, number, host, trouble });

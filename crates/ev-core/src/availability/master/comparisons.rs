@@ -9,7 +9,7 @@ impl Master {
     /// Records each comparison that an active host's Availability Manager has ended. Proposed until the state has it, which counts it once.
     pub(super) fn settle_comparisons(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         for vm in state.vms.values() {
-            let report = vm.authority.active.and_then(|active| self.reports.get(&(vm.id, active)));
+            let report = vm.authority.active.and_then(|active| self.last_report(vm.id, active));
             for disk in report.iter().flat_map(|(_, report)| &report.disks) {
                 let Some(outcome) = disk.comparison.as_ref().and_then(Compared::of) else { continue };
                 if state.compared.get(&disk.disk).is_none_or(|last| !last.supersedes(&outcome, unix_ms)) {
@@ -42,7 +42,7 @@ impl Master {
     }
 
     fn replaced_bytes(&self, vm: VmId, host: HostId, disk: DiskId) -> u64 {
-        let disks = self.reports.get(&(vm, host)).map_or(&[][..], |(_, report)| &report.disks);
+        let disks = self.last_report(vm, host).map_or(&[][..], |(_, report)| &report.disks);
         disks.iter().find(|report| report.disk == disk).map_or(0, |report| report.replaced_bytes)
     }
 }

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::Master;
-use super::snapshots::REPORT_FRESH;
+use super::reports::REPORT_FRESH;
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, HostId, SnapshotId, VmId};
 use crate::pool::{Command, HardwareChange, PoolState, SnapshotChange, SnapshotStanding};
@@ -68,7 +68,7 @@ impl Master {
 
     /// Whether a copy of data that still exists elsewhere is useless, or takes space that running VMs need.
     fn cannot_wait(&self, deletion: Deletion, state: &PoolState) -> bool {
-        let is_short = |host| self.findings.storage().get(&host).is_some_and(|storage| storage.is_short());
+        let is_short = |host| self.seen.findings.storage().get(&host).is_some_and(|storage| storage.is_short());
         match deletion {
             Deletion::Replicas { vm, host, .. } => {
                 let kept = state.vms.get(&vm).and_then(|vm| vm.kept_on.get(&host));
@@ -123,8 +123,8 @@ impl Master {
     fn proof(&self, now: Instant, vm: &Vm, host: HostId) -> Option<&AmReport> {
         let (at, report) = self.last_report(vm.id, host)?;
         let is_new = now.since(at) < REPORT_FRESH && report.generation == vm.authority.generation;
-        let mut folders = self.findings.folders(host).into_iter().flatten();
-        let has_storages = self.findings.storage_away(host) == Some(&None)
+        let mut folders = self.seen.findings.folders(host).into_iter().flatten();
+        let has_storages = self.seen.findings.storage_away(host) == Some(&None)
             && !folders.any(|(id, folder)| folder.away.is_some() && vm.lies_in(host, *id));
         (is_new && has_storages && report.has_opened_disks(vm)).then_some(report)
     }

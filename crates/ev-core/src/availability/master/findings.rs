@@ -31,65 +31,65 @@ pub(super) struct Findings {
 impl Master {
     /// What a host's daemon says of its storage; replaces what was known.
     pub fn host_storage(&mut self, host: HostId, storage: Storage) {
-        self.findings.storage.insert(host, storage);
+        self.seen.findings.storage.insert(host, storage);
     }
 
     /// The space that each snapshot has for itself on a host; replaces what was known.
     pub fn host_snapshots(&mut self, host: HostId, bytes: BTreeMap<SnapshotId, u64>) {
-        self.findings.snapshot_bytes.insert(host, bytes);
+        self.seen.findings.snapshot_bytes.insert(host, bytes);
     }
 
     /// What a host's daemon says of the folders of storages; replaces what was known.
     pub fn host_folders(&mut self, host: HostId, folders: BTreeMap<StorageId, FolderView>) {
-        self.findings.folders.insert(host, folders);
+        self.seen.findings.folders.insert(host, folders);
     }
 
     /// What a host has put aside; replaces what was known.
     pub fn host_put_aside(&mut self, host: HostId, folders: Vec<PutAside>) {
-        self.findings.put_aside.insert(host, folders);
+        self.seen.findings.put_aside.insert(host, folders);
     }
 
     /// Why a host can't use the storage of its replicas now, if so.
     pub fn host_storage_away(&mut self, host: HostId, away: Option<String>) {
-        self.findings.storage_away.insert(host, away);
+        self.seen.findings.storage_away.insert(host, away);
     }
 
     /// What a host's daemon says of its uplinks; replaces what was known.
     pub fn host_uplinks(&mut self, host: HostId, uplinks: Vec<UplinkReport>) {
-        self.findings.uplinks.insert(host, uplinks);
+        self.seen.findings.uplinks.insert(host, uplinks);
     }
 
     /// What a host's daemon has found; replaces what was known.
     pub fn host_troubles(&mut self, host: HostId, troubles: HostTroubles) {
-        self.findings.troubles.insert(host, troubles);
+        self.seen.findings.troubles.insert(host, troubles);
     }
 
     /// Why a host can't write its audit trail, if so.
     pub fn host_audit_trouble(&mut self, host: HostId, why: Option<String>) {
-        self.findings.audit_trouble.insert(host, why);
+        self.seen.findings.audit_trouble.insert(host, why);
     }
 
     /// A host that has had KVM reports why its trial guest does not finish, or that it does.
     pub fn host_kvm_trouble(&mut self, host: HostId, why: Option<String>) {
-        self.findings.kvm_trouble.insert(host, why);
+        self.seen.findings.kvm_trouble.insert(host, why);
     }
 
     /// Whether a host reaches the isolation address. `None`: the pool has none, or the host does not say.
     pub fn host_reaches_isolation(&mut self, host: HostId, reaches: Option<bool>) {
         match reaches {
-            Some(reaches) => self.findings.reaches_isolation.insert(host, reaches),
-            None => self.findings.reaches_isolation.remove(&host),
+            Some(reaches) => self.seen.findings.reaches_isolation.insert(host, reaches),
+            None => self.seen.findings.reaches_isolation.remove(&host),
         };
     }
 
     /// A host that has continued the pool as well, if one was met.
     pub fn met_fork(&mut self, fork: Option<Fork>) {
-        self.findings.fork = fork;
+        self.seen.findings.fork = fork;
     }
 
     /// Which receivers were tried, and why those can't be told of alerts that can't.
     pub fn receivers_tried(&mut self, receivers: BTreeMap<String, Option<String>>) {
-        self.findings.receivers = receivers;
+        self.seen.findings.receivers = receivers;
     }
 }
 

@@ -4,10 +4,9 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::Master;
-use super::hosts::HostView;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, VmId};
-use crate::pool::{Command, PoolState, Stage};
+use crate::pool::{Command, PoolState};
 use crate::report::{EndCause, GuestState};
 use crate::time::Instant;
 use crate::vm::{Desired, Level, Vm};
@@ -69,40 +68,8 @@ impl Master {
         // At level 0 nothing ends the guest of a host that is cut off. So the host to which it moves does not start it in place of that one.
         let others = vm.hosts.iter().copied().filter(|_| vm.moving.is_none() || vm.level != Level::Unprotected);
         let mut hosts = vm.authority.active.into_iter().chain(others);
-        let host = hosts.find(|host| self.can_start_on(now, vm, *host, state))?;
+        let host = hosts.find(|host| self.seen.at(now, state).can_start_on(vm, *host))?;
         Some(AuthorityChange::Start { host, clean: true })
-    }
-
-    pub(super) fn can_start_on(&self, now: Instant, vm: &Vm, host: HostId, state: &PoolState) -> bool {
-        let can = self.has_newest_disks(vm, host) && self.is_heard(now, host, state);
-        can && !self.must_spare(now, vm, host, state)
-    }
-
-    /// Whether the VM must not start on `host`, because that host is leaving service or is out of service. If no other
-    /// host can run the VM, it still starts on a host that is leaving. At Level 0, this is allowed only when the guest
-    /// restarts, because copying its disks to another host can take hours. A Level 0 VM that is off waits until the
-    /// host returns.
-    fn must_spare(&self, now: Instant, vm: &Vm, host: HostId, state: &PoolState) -> bool {
-        let can =
-            |other: &HostId| *other != host && self.has_newest_disks(vm, *other) && self.is_heard(now, *other, state);
-        match state.stage_of(host) {
-            None | Some(Stage::Returning) => false,
-            Some(Stage::Leaving) => {
-                let waits_for_return = vm.level == Level::Unprotected && vm.authority.power == Power::Off;
-                waits_for_return || vm.hosts.iter().any(can)
-            }
-            Some(Stage::Out) => true,
-        }
-    }
-
-    /// Whether the VM can be started from the disks of `host`. The AM there may report a failed disk before the record says so.
-    /// A start would then make that disk the only good replica, so the other host is waited for, also while it is down.
-    pub(super) fn has_newest_disks(&self, vm: &Vm, host: HostId) -> bool {
-        let holds_all = |host: HostId| vm.hosts.contains(&host) && vm.authority.holds_all_good(host);
-        let has_failed =
-            |host: HostId| self.last_report(vm.id, host).is_some_and(|(_, report)| report.has_failed_disk());
-        let is_better = |other: &HostId| *other != host && holds_all(*other) && !has_failed(*other);
-        holds_all(host) && !(has_failed(host) && vm.hosts.iter().any(is_better))
     }
 
     /// Whether a guest of a lower start order is still to come up: at the pool's start as after a host's death.
@@ -110,7 +77,7 @@ impl Master {
         let blocked = state.vms.values().any(|other| {
             other.config.start_order < vm.config.start_order
                 && other.desired == Desired::Running
-                && !self.runs(now, other, state)
+                && !self.seen.at(now, state).runs(other)
         });
         if !blocked {
             self.waiting_since.remove(&vm.id);
@@ -118,13 +85,6 @@ impl Master {
         }
         let from = *self.waiting_since.entry(vm.id).or_insert(now);
         now.since(from) < START_ORDER_WAIT
-    }
-
-    pub(super) fn runs(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let (Some(active), Power::On { since }) = (vm.authority.active, vm.authority.power) else { return false };
-        let report = self.reports.get(&(vm.id, active));
-        let runs = report.is_some_and(|(_, report)| report.guest == GuestState::Running { since });
-        runs && !self.active_is_dead(now, vm, active, state)
     }
 
     fn change_of_running(
@@ -135,10 +95,10 @@ impl Master {
         state: &PoolState,
     ) -> Option<AuthorityChange> {
         let active = vm.authority.active?;
-        if self.active_is_dead(now, vm, active, state) {
+        if self.seen.at(now, state).active_is_dead(vm, active) {
             return self.takeover(now, vm, active, state);
         }
-        let (_, report) = self.reports.get(&(vm.id, active))?;
+        let (_, report) = self.last_report(vm.id, active)?;
         match &report.guest {
             GuestState::Ended { since: of, cause, clean } if *of == since => {
                 let ended = Ended { since, active, cause: cause.clone(), clean: *clean };
@@ -152,15 +112,9 @@ impl Master {
         }
     }
 
-    /// The host that can go on from the guest's memory now.
-    pub(super) fn can_go_on(&self, now: Instant, vm: &Vm, state: &PoolState) -> Option<HostId> {
-        let wished = !vm.desired.is_off();
-        vm.authority.memory.filter(|host| wished && self.host_view(now, *host, state) == HostView::Alive)
-    }
-
     fn takeover(&mut self, now: Instant, vm: &Vm, active: HostId, state: &PoolState) -> Option<AuthorityChange> {
         // No lease counts while a standby holds the memory, and a guest that goes on waits for no other one.
-        if let Some(host) = self.can_go_on(now, vm, state) {
+        if let Some(host) = self.seen.at(now, state).can_go_on(vm) {
             return Some(AuthorityChange::Continue { host });
         }
         if !self.lease_surely_over(now, vm, state) {
@@ -169,20 +123,20 @@ impl Master {
         let wanted_off = vm.desired.is_off();
         if vm.level == Level::Unprotected {
             // The guest has no lease that could run out. If it still runs, its host ends it when it hears of this record.
-            let gone = wanted_off && self.host_is_lost(now, active, state);
+            let gone = wanted_off && self.seen.at(now, state).host_is_lost(active);
             return gone.then_some(AuthorityChange::Ended { clean: false });
         }
         if wanted_off {
             return Some(AuthorityChange::Ended { clean: false });
         }
         let mut others = vm.hosts.iter().copied().filter(|host| *host != active);
-        let other = others.find(|host| self.can_start_on(now, vm, *host, state))?;
+        let other = others.find(|host| self.seen.at(now, state).can_start_on(vm, *host))?;
         (!self.must_wait(now, vm, state)).then_some(AuthorityChange::Start { host: other, clean: false })
     }
 
     fn after_end(&mut self, now: Instant, vm: &Vm, ended: &Ended, state: &PoolState) -> Option<AuthorityChange> {
         let Ended { active, clean, .. } = *ended;
-        let standby = self.can_go_on(now, vm, state);
+        let standby = self.seen.at(now, state).can_go_on(vm);
         match (vm.desired, &ended.cause) {
             // A QEMU that died is survived like a host that died; it is no failure of the guest to start.
             (_, EndCause::Crashed(_) | EndCause::LeaseLost) if standby.is_some() => {
@@ -193,7 +147,7 @@ impl Master {
             }
             (Desired::Reboot | Desired::ForceReboot, EndCause::GuestShutdown | EndCause::Forced) => {
                 self.restarts.remove(&vm.id);
-                let host = self.host_after_end(now, vm, active, state)?;
+                let host = self.seen.at(now, state).host_after_end(vm, active)?;
                 Some(AuthorityChange::Start { host, clean })
             }
             (
@@ -203,7 +157,7 @@ impl Master {
                 if !self.may_reboot(now, vm.id, ended.since, cause) {
                     return None;
                 }
-                let host = self.host_after_end(now, vm, active, state)?;
+                let host = self.seen.at(now, state).host_after_end(vm, active)?;
                 Some(AuthorityChange::Start { host, clean })
             }
             (
@@ -216,16 +170,6 @@ impl Master {
                 | EndCause::DiskSetBack,
             ) => self.restart(now, vm, ended, state),
         }
-    }
-
-    /// The host on which a guest that has ended starts again: the one to which it moves in this way, or the same one if its disks are up to date,
-    /// else the other one.
-    fn host_after_end(&self, now: Instant, vm: &Vm, active: HostId, state: &PoolState) -> Option<HostId> {
-        let can_start = |host: &HostId| self.can_start_on(now, vm, *host, state);
-        let moves_to = vm.restarts_on().filter(|_| vm.authority.memory.is_none()).filter(can_start);
-        let other = || vm.authority.standby.filter(can_start);
-        let stays = self.has_newest_disks(vm, active) && !self.must_spare(now, vm, active, state);
-        moves_to.or_else(|| if stays { Some(active) } else { other() })
     }
 
     /// Once at once, then with a pause that doubles; after some failures on the other host, in turn, if it may.
@@ -246,9 +190,9 @@ impl Master {
         {
             return None;
         }
-        let other = vm.authority.standby.filter(|host| self.can_start_on(now, vm, *host, state));
+        let other = vm.authority.standby.filter(|host| self.seen.at(now, state).can_start_on(vm, *host));
         let is_others_turn = failures >= FAILURES_BEFORE_OTHER_HOST && failures % 2 == 1;
-        let host = other.filter(|_| is_others_turn).or_else(|| self.host_after_end(now, vm, active, state))?;
+        let host = other.filter(|_| is_others_turn).or_else(|| self.seen.at(now, state).host_after_end(vm, active))?;
         Some(AuthorityChange::Start { host, clean })
     }
 

@@ -26,7 +26,7 @@ pub struct Fork {
 impl Master {
     /// Whether a host answers, and has continued the pool as well.
     pub(super) fn has_forked(&self, host: &Member) -> bool {
-        self.findings.fork().is_some_and(|fork| fork.there.host == host.name)
+        self.seen.findings.fork().is_some_and(|fork| fork.there.host == host.name)
     }
 
     pub(super) fn alerts_of_isolation(&self, state: &PoolState, wanted: &mut Wanted) {
@@ -34,13 +34,13 @@ impl Master {
         let address = state.settings.isolation_address.filter(|_| state.decides_by_isolation());
         for (host, address) in state.hosts().filter_map(|host| Some((host, address?))) {
             let kind = AlertKind::IsolationAddressSilent { host: host.id, address };
-            match self.findings.reaches_isolation(host.id) {
+            match self.seen.findings.reaches_isolation(host.id) {
                 Some(true) => {}
                 Some(false) => wanted.add(&host.name, kind),
                 None => wanted.keep(state.alerts.get_key_value(&kind.key())),
             }
         }
-        let Some(Fork { here, there }) = self.findings.fork() else { return };
+        let Some(Fork { here, there }) = self.seen.findings.fork() else { return };
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
         wanted.add(pool, AlertKind::PoolForked { other: there.host.clone() });
         let is_changed = |vm: &VmId| [here, there].iter().any(|side| side.changed_bytes.contains_key(vm));

@@ -23,9 +23,9 @@ const FREEING_TIME_MAX: Duration = Duration::from_secs(60);
 impl Master {
     pub(super) fn alerts_of_missing_storages(&self, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            let default = (None, self.findings.storage_away(host.id));
+            let default = (None, self.seen.findings.storage_away(host.id));
             let folders = state.folders_on(host.id).map(|(name, folder)| {
-                let view = self.findings.folders(host.id).and_then(|folders| folders.get(&folder.id));
+                let view = self.seen.findings.folders(host.id).and_then(|folders| folders.get(&folder.id));
                 (Some(name.to_owned()), view.map(|view| &view.away))
             });
             for (storage, away) in std::iter::once(default).chain(folders) {
@@ -41,7 +41,7 @@ impl Master {
 
     /// Frees space on hosts that have less than their reserve. Snapshots that a person has taken stay.
     pub(super) fn make_room(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
-        for (host, _) in self.findings.storage().iter().filter(|(_, storage)| storage.is_short()) {
+        for (host, _) in self.seen.findings.storage().iter().filter(|(_, storage)| storage.is_short()) {
             let is_own = |snapshot: &Snapshot| snapshot.purpose != SnapshotPurpose::Person && snapshot.may_be_on(*host);
             for (id, snapshot) in state.snapshots.iter().filter(|(_, snapshot)| is_own(snapshot)) {
                 let before = self.own_snapshot_seen.get(host).filter(|(_, last)| now.since(*last) < FREEING_TIME);
@@ -79,7 +79,7 @@ impl Master {
 
     pub(super) fn alerts_of_put_aside(&self, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            let Some(folders) = self.findings.put_aside(host.id) else {
+            let Some(folders) = self.seen.findings.put_aside(host.id) else {
                 let is_of_host = |alert: &Alert| matches!(&alert.kind, Some(AlertKind::DisksPutAside { host: of, .. }) if *of == host.id);
                 wanted.keep(state.alerts.iter().filter(|(_, alert)| is_of_host(alert)));
                 continue;

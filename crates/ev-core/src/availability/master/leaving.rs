@@ -75,7 +75,8 @@ impl Master {
     /// Only a report that came after `empty_since` counts.
     fn carrying(&self, now: Instant, vm: &Vm, empty_since: Instant, state: &PoolState) -> Carrying {
         if vm.authority.power == Power::Off {
-            let works = |host: &HostId| self.is_heard(now, *host, state) && state.stage_of(*host) != Some(Stage::Out);
+            let works =
+                |host: &HostId| self.seen.at(now, state).is_heard(*host) && state.stage_of(*host) != Some(Stage::Out);
             let is_recent = self.off_since.get(&vm.id).is_some_and(|since| now.since(*since) < LAST_WRITES_MAX);
             let may_get_in_sync = vm.hosts.iter().all(works) && is_recent;
             return if may_get_in_sync { Carrying::NotYet } else { Carrying::Shown };
@@ -89,7 +90,9 @@ impl Master {
             {
                 Carrying::Failed(format!("{name} can't start on {host}: {why}"))
             }
-            Some(_) if self.runs(now, vm, state) && self.has_newest_disks(vm, active) => Carrying::Shown,
+            Some(_) if self.seen.at(now, state).runs(vm) && self.seen.at(now, state).has_newest_disks(vm, active) => {
+                Carrying::Shown
+            }
             Some(_) | None if now.since(empty_since) < SHOWN_MAX => Carrying::NotYet,
             Some(_) | None => {
                 Carrying::Failed(format!("{host} has not reported that it runs {name}: see ev vm-show {name}"))

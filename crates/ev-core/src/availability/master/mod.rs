@@ -30,8 +30,10 @@ mod isolation;
 mod kept;
 mod leaving;
 mod moves;
+mod placement;
 mod reboots;
 mod refusals;
+mod reports;
 mod snapshots;
 mod steady;
 mod storage;
@@ -67,11 +69,13 @@ mod tests_storage;
 mod tests_uplinks;
 mod trials;
 mod uplinks;
+mod view;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::view::Observations;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, MemberId, SnapshotId, VmId};
 use crate::pool::{Command, PoolState};
@@ -107,21 +111,8 @@ pub struct Renewed {
 /// The engine. One task owns it.
 #[derive(Debug)]
 pub struct Master {
-    /// The member that runs this engine.
-    me: HostId,
-    leader_since: Option<Instant>,
-    last_tick: Option<Instant>,
-    /// Since when this engine has run without a gap: what was not heard before may have been missed here.
-    awake_since: Option<Instant>,
-    heard: BTreeMap<(HostId, Path), Instant>,
-    first_heard: BTreeMap<HostId, Instant>,
-    steadiness: BTreeMap<HostId, steady::Steadiness>,
-    standbys_heard: BTreeMap<VmId, Instant>,
-    /// When this engine last ran late.
-    stalled_at: Option<Instant>,
     /// Since when hosts that were never heard are awaited.
     awaited: BTreeMap<HostId, Instant>,
-    reports: BTreeMap<(VmId, HostId), (Instant, AmReport)>,
     /// Latest time, on this clock, at which a lease that was granted here can still count.
     granted_until: BTreeMap<VmId, Instant>,
     /// Proposals whose outcome is not known. A proposal that seems lost can still be committed, however late: until the
@@ -152,24 +143,14 @@ pub struct Master {
     empty_since: BTreeMap<HostId, Instant>,
     /// Since when the VMs are off that were shut down for a host.
     off_since: BTreeMap<VmId, Instant>,
-    findings: findings::Findings,
+    seen: Observations,
 }
 
 impl Master {
     #[must_use]
     pub fn new(me: HostId) -> Self {
         Self {
-            me,
-            leader_since: None,
-            last_tick: None,
-            awake_since: None,
-            heard: BTreeMap::new(),
-            first_heard: BTreeMap::new(),
-            steadiness: BTreeMap::new(),
-            standbys_heard: BTreeMap::new(),
-            stalled_at: None,
             awaited: BTreeMap::new(),
-            reports: BTreeMap::new(),
             granted_until: BTreeMap::new(),
             pending: BTreeMap::new(),
             refused: BTreeMap::new(),
@@ -186,35 +167,63 @@ impl Master {
             deletions: BTreeMap::new(),
             empty_since: BTreeMap::new(),
             off_since: BTreeMap::new(),
-            findings: findings::Findings::default(),
+            seen: Observations::new(me),
         }
     }
 
     /// This member was elected: it keeps only what it has seen itself, the heartbeats and the deletions.
     pub fn elected(&mut self, now: Instant) {
-        let (heard, deletions) = (std::mem::take(&mut self.heard), std::mem::take(&mut self.deletions));
-        let (awake_since, last_tick) = (self.awake_since, self.last_tick);
-        let (steadiness, stalled_at) = (std::mem::take(&mut self.steadiness), self.stalled_at);
-        let new = Self { leader_since: Some(now), ..Self::new(self.me) };
-        *self = Self { awake_since, last_tick, heard, deletions, steadiness, stalled_at, ..new };
+        let (seen, deletions) = (self.seen.after_election(now), std::mem::take(&mut self.deletions));
+        *self = Self { seen, deletions, ..Self::new(self.seen.hosts.me()) };
     }
 
     /// This member leads no longer.
     pub fn deposed(&mut self) {
-        self.leader_since = None;
+        self.seen.hosts.deposed();
     }
 
     /// Whether this engine believes that it leads.
     #[must_use]
     pub fn leads(&self) -> bool {
-        self.leader_since.is_some()
+        self.seen.hosts.leader_since().is_some()
     }
 
     /// A heartbeat of a host came in on a path. Taken in also while not leading, so that a new master is not blind.
     pub fn heartbeat(&mut self, now: Instant, host: HostId, path: Path) {
-        self.first_heard.entry(host).or_insert(now);
-        self.heard.insert((host, path), now);
-        self.steadiness.entry(host).or_insert_with(|| steady::Steadiness::new(now)).hear(now);
+        self.seen.hosts.hear(now, host, path);
+        self.seen.steady.hear(now, host);
+    }
+
+    /// Whether a host counts as dead. The master itself is alive; so is everyone for the detection time after it began, or stood
+    /// still itself.
+    #[must_use]
+    pub fn host_view(&self, now: Instant, host: HostId, state: &PoolState) -> HostView {
+        if self.seen.at(now, state).is_alive(host) { HostView::Alive } else { HostView::Dead }
+    }
+
+    /// The paths on which a host is heard now.
+    #[must_use]
+    pub fn paths_heard(&self, now: Instant, host: HostId, state: &PoolState) -> Vec<Path> {
+        self.seen.at(now, state).paths_heard(host)
+    }
+
+    /// The guests that could continue on this host, and whose active host has fallen silent. Call [`Self::standby_heard`] for each of
+    /// them before the next decision.
+    #[must_use]
+    pub fn doubted(&self, now: Instant, state: &PoolState) -> Vec<VmId> {
+        state.vms.values().filter(|vm| self.seen.at(now, state).is_doubted(vm)).map(|vm| vm.id).collect()
+    }
+
+    /// When the VM's standby on this host last heard the active Availability Manager.
+    pub fn standby_heard(&mut self, vm: VmId, at: Instant) {
+        self.seen.steady.standby_heard(vm, at);
+    }
+
+    /// Whether this host should hurry to replace the pool master: that one has just fallen silent, and a guest of it could continue here.
+    /// Of several such hosts only the first one hurries, so that they do not split the votes.
+    #[must_use]
+    pub fn misses(&self, now: Instant, master: HostId, state: &PoolState) -> bool {
+        self.seen.at(now, state).misses(master)
     }
 
     /// Which voters gave no answer when they were last asked.
@@ -228,9 +237,9 @@ impl Master {
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member
     /// still leads (a Raft read index), and `state` must be at least as new as that confirmation.
     pub fn report(&mut self, now: Instant, report: AmReport, state: &PoolState) -> Option<Duration> {
-        self.leader_since?;
+        self.seen.hosts.leader_since()?;
         let (id, host) = (report.vm, report.host);
-        self.reports.insert((id, host), (now, report));
+        self.seen.reports.take(now, report);
         self.grant(now, id, host, state)
     }
 
@@ -247,13 +256,13 @@ impl Master {
         generation: Generation,
         state: &PoolState,
     ) -> Renewed {
-        if self.leader_since.is_none() {
+        if !self.leads() {
             return Renewed { lease: None, report_wanted: false };
         }
-        let known = self.reports.get_mut(&(vm, host)).map(|(at, _)| *at = now);
+        let is_known = self.seen.reports.renew(now, vm, host);
         let is_newest = state.vms.get(&vm).is_some_and(|vm| vm.authority.generation == generation);
         let lease = if is_newest { self.grant(now, vm, host, state) } else { None };
-        Renewed { lease, report_wanted: known.is_none() || !is_newest }
+        Renewed { lease, report_wanted: !is_known || !is_newest }
     }
 
     fn grant(&mut self, now: Instant, id: VmId, host: HostId, state: &PoolState) -> Option<Duration> {
@@ -271,7 +280,7 @@ impl Master {
     /// The newest report of a VM's AM on a host, and when it came.
     #[must_use]
     pub fn last_report(&self, vm: VmId, host: HostId) -> Option<(Instant, &AmReport)> {
-        self.reports.get(&(vm, host)).map(|(at, report)| (*at, report))
+        self.seen.reports.last(vm, host)
     }
 
     /// To be called a few times a second: does the same as [`Self::decide`], and looks for what people are to be told, which costs more.
@@ -295,7 +304,8 @@ impl Master {
     /// To be called every 50 ms or more often: appends what to propose for the guests. Also to be called while not leading, because a new
     /// master that was awake before knows who is silent.
     pub fn decide(&mut self, now: Instant, state: &PoolState, out: &mut Vec<Command>) {
-        self.note_own_stall(now, state);
+        let gap = self.seen.hosts.note_tick(now, state);
+        self.seen.steady.note_tick(now, gap);
         if !self.leads() || state.pool.is_none() {
             return;
         }
@@ -305,33 +315,16 @@ impl Master {
         self.tell_reboots(state, out);
     }
 
-    /// When this host stood still (frozen, or short of processors), it must not take its own silence for the others'.
-    fn note_own_stall(&mut self, now: Instant, state: &PoolState) {
-        let stalled = Duration::from_millis(state.settings.detection_ms) / 2;
-        if self.last_tick.is_none_or(|last| now.since(last) >= stalled) {
-            self.awake_since = Some(now);
-        }
-        if self.last_tick.is_none_or(|last| now.since(last) >= steady::OWN_STALL) {
-            self.stalled_at = Some(now);
-        }
-        self.last_tick = Some(now);
-    }
-
     fn forget_what_is_gone(&mut self, state: &PoolState) {
-        self.reports.retain(|(vm, host), _| state.vms.get(vm).is_some_and(|vm| vm.hosts.contains(host)));
         self.granted_until.retain(|vm, _| state.vms.contains_key(vm));
-        self.standbys_heard.retain(|vm, _| state.vms.contains_key(vm));
         self.restarts.retain(|vm, _| state.vms.contains_key(vm));
         self.reboots.retain(|vm, _| state.vms.contains_key(vm));
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
         self.pending.retain(|vm, pending| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == pending.seen));
         self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
-        self.findings.forget_what_is_gone(state);
+        self.seen.forget_what_is_gone(state);
         // Whoever made the change: the next decision is made from a newer record.
         self.refused.retain(|vm, refused| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == refused.seen));
-        self.heard.retain(|(host, _), _| state.members.contains_key(host));
-        self.first_heard.retain(|host, _| state.members.contains_key(host));
-        self.steadiness.retain(|host, _| state.members.contains_key(host));
     }
 
     fn propose(&mut self, now: Instant, vm: &Vm, change: AuthorityChange, out: &mut Vec<Command>) {
@@ -353,7 +346,7 @@ impl Master {
     /// Whether no lease that the active host may hold for this VM can still count.
     fn lease_surely_over(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
         let lease = with_allowance(Duration::from_millis(state.settings.lease_ms));
-        let Some(since) = self.leader_since else { return false };
+        let Some(since) = self.seen.hosts.leader_since() else { return false };
         now >= since.after(lease) && self.granted_until.get(&vm.id).is_none_or(|until| now >= *until)
     }
 }

@@ -72,8 +72,8 @@ impl Master {
         let is_old = |moving: &Moving| !moving.hands_over || vm.hosts.iter().any(|host| self.cannot_close(vm, *host));
         let to = vm.moving.filter(|moving| moving.way == MoveWay::Memory && is_old(moving))?.to;
         let ready_since = self.moves.get(&vm.id)?.ready_since?;
-        let is_ready = self.can_go_on(now, vm, state) == Some(to) && now.since(ready_since) >= READY;
-        (is_ready && self.runs(now, vm, state)).then_some(AuthorityChange::Continue { host: to })
+        let is_ready = self.seen.at(now, state).can_go_on(vm) == Some(to) && now.since(ready_since) >= READY;
+        (is_ready && self.seen.at(now, state).runs(vm)).then_some(AuthorityChange::Continue { host: to })
     }
 
     /// Notes how far each move is, and ends those that are over.
@@ -105,7 +105,7 @@ impl Master {
         state: &PoolState,
     ) -> Option<Command> {
         let runs_on = vm.authority.active.filter(|_| vm.authority.power != Power::Off);
-        if runs_on.is_some_and(|active| self.active_is_dead(now, vm, active, state)) {
+        if runs_on.is_some_and(|active| self.seen.at(now, state).active_is_dead(vm, active)) {
             return None;
         }
         let Some((number, _)) = state.move_job(vm.id) else {
@@ -124,7 +124,7 @@ impl Master {
                 // the guest down again, and so on.
                 let shuts_down = moving.way == MoveWay::Restart
                     && vm.desired == Desired::Running
-                    && self.can_start_on(now, vm, moving.to, state);
+                    && self.seen.at(now, state).can_start_on(vm, moving.to);
                 shuts_down.then_some(Command::VmDesire { id: vm.id, desired: Desired::Reboot })
             }
         }
@@ -134,7 +134,9 @@ impl Master {
     /// other one deletes its copy. If the VM is off, this waits until the host that keeps the disks can use them. Until
     /// then, the copy on the other host may be the only one that still exists.
     fn can_end_move(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let has_disks = |home: HostId| self.is_heard(now, home, state) && self.has_newest_disks(vm, home);
+        let has_disks = |home: HostId| {
+            self.seen.at(now, state).is_heard(home) && self.seen.at(now, state).has_newest_disks(vm, home)
+        };
         let answers = |home: HostId| vm.authority.power != Power::Off || has_disks(home);
         vm.level != Level::Unprotected || vm.home_after_move().is_some_and(answers)
     }
@@ -144,16 +146,16 @@ impl Master {
         let name = |host: HostId| state.member_name(host);
         let to = moving.to;
         let active = vm.authority.active.filter(|active| *active != to)?;
-        if self.active_is_dead(now, vm, active, state) {
+        if self.seen.at(now, state).active_is_dead(vm, active) {
             return None;
         }
-        if !self.is_heard(now, to, state) {
+        if !self.seen.at(now, state).is_heard(to) {
             return Some(format!("{} is down or cut off", name(to)));
         }
         if let Some(stage) = state.stage_of(to).filter(|_| !state.takes_vms(to)) {
             return Some(format!("{} {stage}", name(to)));
         }
-        let (_, report) = self.reports.get(&(vm.id, active))?;
+        let (_, report) = self.last_report(vm.id, active)?;
         if !vm.authority.holds_all_good(to) {
             let is_copied =
                 report.disks.iter().filter_map(|disk| disk.copy).any(|copy| copy.done_bytes < copy.total_bytes);

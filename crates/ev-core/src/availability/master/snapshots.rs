@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::Master;
+use super::reports::REPORT_FRESH;
 use crate::ids::{HostId, SnapshotId};
 use crate::pool::{Command, PoolState, Snapshot, SnapshotChange, SnapshotStanding};
 use crate::report::{AmReport, ReplicaState, SnapshotStage};
@@ -12,8 +13,6 @@ use crate::time::Instant;
 const MISSING: Duration = Duration::from_secs(20);
 /// Hosts are asked within seconds. One that was asked for longer ago was given up.
 const ASKED_MAX_MS: u64 = 600_000;
-/// An older report says nothing about now.
-pub(super) const REPORT_FRESH: Duration = Duration::from_secs(5);
 
 impl Master {
     /// Proposed until the state has it.
@@ -28,11 +27,11 @@ impl Master {
         let taken = state.snapshots.iter().filter(|(_, snapshot)| snapshot.standing == SnapshotStanding::Taken);
         for (id, snapshot) in taken {
             for host in state.vms.get(&snapshot.vm).into_iter().flat_map(|vm| vm.hosts.iter().copied()) {
-                let Some((at, report)) = self.reports.get(&(snapshot.vm, host)) else { continue };
+                let Some((at, report)) = self.last_report(snapshot.vm, host) else { continue };
                 let since = missing.remove(&(*id, host)).unwrap_or(now);
-                let is_fresh = now.since(*at) < REPORT_FRESH;
+                let is_fresh = now.since(at) < REPORT_FRESH;
                 // Its replicas can lie on other storages, which are there.
-                let is_away = matches!(self.findings.storage_away(host), Some(Some(_)));
+                let is_away = matches!(self.seen.findings.storage_away(host), Some(Some(_)));
                 match change_of(*id, snapshot, host, report) {
                     Told::AsKnown => {}
                     Told::Changed(change) => out.push(Command::Snapshot { id: *id, change }),

@@ -2,9 +2,10 @@
 //!
 //! Only guests at Level 3 continue by this rule. If it errs, they lose their standby for a while, and nothing else.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Master;
+use super::view::View;
 use crate::ids::{HostId, VmId};
 use crate::pool::{PoolState, Settings};
 use crate::time::Instant;
@@ -24,11 +25,11 @@ const AFTER_LATE: Duration = Duration::from_secs(600);
 /// The same after a host was dead. The usual detection time would not have helped with that gap either.
 const AFTER_ABSENCE: Duration = Duration::from_secs(2);
 /// If this host stands still for this long, heartbeats may wait for it.
-pub(super) const OWN_STALL: Duration = Duration::from_millis(100);
+const OWN_STALL: Duration = Duration::from_millis(100);
 
 /// How punctual one host has been.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Steadiness {
+struct Steadiness {
     heard: Instant,
     /// Until then, the host or this one has only just started, and gaps say nothing about the links.
     settled_from: Instant,
@@ -36,12 +37,12 @@ pub(super) struct Steadiness {
 }
 
 impl Steadiness {
-    pub(super) fn new(heard: Instant) -> Self {
+    fn new(heard: Instant) -> Self {
         Self { heard, settled_from: heard.after(AFTER_ABSENCE), punctual_from: heard }
     }
 
     /// On any path.
-    pub(super) fn hear(&mut self, at: Instant) {
+    fn hear(&mut self, at: Instant) {
         let gap = at.since(self.heard);
         let was_dead = gap >= Duration::from_millis(Settings::default().detection_ms);
         if was_dead || gap >= LATE && self.heard < self.settled_from {
@@ -57,55 +58,76 @@ impl Steadiness {
     }
 }
 
-impl Master {
-    /// Whether a host that was punctual has been silent for [`QUICK_DETECTION`]. Never in a pool whose times were raised.
-    fn has_fallen_silent(&self, now: Instant, host: HostId, state: &PoolState) -> bool {
-        let usual = Settings::default();
-        let is_usual =
-            state.settings.detection_ms <= usual.detection_ms && state.settings.heartbeat_ms <= usual.heartbeat_ms;
-        let is_silent = |steadiness: &Steadiness| {
-            let since = self.stalled_at.map_or(steadiness.heard, |at| at.max(steadiness.heard));
-            steadiness.is_steady() && now.since(since) >= QUICK_DETECTION
-        };
-        is_usual && host != self.me && self.steadiness.get(&host).is_some_and(is_silent)
+/// How punctual the hosts and their Availability Managers have been.
+#[derive(Debug, Default)]
+pub(super) struct Steady {
+    hosts: BTreeMap<HostId, Steadiness>,
+    standbys_heard: BTreeMap<VmId, Instant>,
+    /// When this engine last ran late.
+    stalled_at: Option<Instant>,
+}
+
+impl Steady {
+    pub(super) fn after_election(&self) -> Self {
+        Self { hosts: self.hosts.clone(), standbys_heard: BTreeMap::new(), stalled_at: self.stalled_at }
     }
 
-    /// The guests that could continue on this host, and whose active host has fallen silent. Call [`Self::standby_heard`] for each of
-    /// them before the next decision.
-    #[must_use]
-    pub fn doubted(&self, now: Instant, state: &PoolState) -> Vec<VmId> {
-        state.vms.values().filter(|vm| self.is_doubted(now, vm, state)).map(|vm| vm.id).collect()
+    pub(super) fn hear(&mut self, now: Instant, host: HostId) {
+        self.hosts.entry(host).or_insert_with(|| Steadiness::new(now)).hear(now);
     }
 
-    fn is_doubted(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let record = &vm.authority;
-        record.memory == Some(self.me) && record.active.is_some_and(|active| self.has_fallen_silent(now, active, state))
-    }
-
-    /// When the VM's standby on this host last heard the active Availability Manager.
-    pub fn standby_heard(&mut self, vm: VmId, at: Instant) {
+    pub(super) fn standby_heard(&mut self, vm: VmId, at: Instant) {
         self.standbys_heard.insert(vm, at);
     }
 
-    /// Whether both the active host's daemon and the guest's Availability Manager have fallen silent.
-    pub(super) fn is_missed(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let Some(active) = vm.authority.active.filter(|_| self.is_doubted(now, vm, state)) else { return false };
-        let (Some(heard), Some(host)) = (self.standbys_heard.get(&vm.id), self.steadiness.get(&active)) else {
-            return false;
-        };
-        let reported = self.reports.get(&(vm.id, active)).map_or(*heard, |(at, _)| *at);
-        host.heard.since(*heard) < NOTE_AGE_MAX && now.since(reported.max(*heard)) >= MANAGER_SILENT
+    /// `gap` is the time since this engine last ran.
+    pub(super) fn note_tick(&mut self, now: Instant, gap: Duration) {
+        if gap >= OWN_STALL {
+            self.stalled_at = Some(now);
+        }
     }
 
-    /// Whether this host should hurry to replace the pool master: that one has just fallen silent, and a guest of it could continue here.
-    /// Of several such hosts only the first one hurries, so that they do not split the votes.
-    #[must_use]
-    pub fn misses(&self, now: Instant, master: HostId, state: &PoolState) -> bool {
-        let of_master = || state.vms.values().filter(|vm| vm.authority.active == Some(master));
-        self.steadiness
-            .get(&master)
-            .is_some_and(|host| (QUICK_DETECTION..QUICK_DETECTION * 2).contains(&now.since(host.heard)))
-            && of_master().filter_map(|vm| vm.authority.memory).min() == Some(self.me)
-            && of_master().any(|vm| self.is_missed(now, vm, state))
+    pub(super) fn forget_what_is_gone(&mut self, state: &PoolState) {
+        self.hosts.retain(|host, _| state.members.contains_key(host));
+        self.standbys_heard.retain(|vm, _| state.vms.contains_key(vm));
+    }
+}
+
+impl View<'_> {
+    /// Whether a host that was punctual has been silent for [`QUICK_DETECTION`]. Never in a pool whose times were raised.
+    fn has_fallen_silent(self, host: HostId) -> bool {
+        let (settings, usual) = (&self.state.settings, Settings::default());
+        let is_usual = settings.detection_ms <= usual.detection_ms && settings.heartbeat_ms <= usual.heartbeat_ms;
+        let is_silent = |steadiness: &Steadiness| {
+            let since = self.steady.stalled_at.map_or(steadiness.heard, |at| at.max(steadiness.heard));
+            steadiness.is_steady() && self.now.since(since) >= QUICK_DETECTION
+        };
+        is_usual && host != self.hosts.me() && self.steady.hosts.get(&host).is_some_and(is_silent)
+    }
+
+    /// Whether the guest could continue on this host, and its active host has fallen silent.
+    pub(super) fn is_doubted(self, vm: &Vm) -> bool {
+        let record = &vm.authority;
+        record.memory == Some(self.hosts.me()) && record.active.is_some_and(|active| self.has_fallen_silent(active))
+    }
+
+    /// Whether both the active host's daemon and the guest's Availability Manager have fallen silent.
+    pub(super) fn is_missed(self, vm: &Vm) -> bool {
+        let Some(active) = vm.authority.active.filter(|_| self.is_doubted(vm)) else { return false };
+        let (Some(heard), Some(host)) = (self.steady.standbys_heard.get(&vm.id), self.steady.hosts.get(&active)) else {
+            return false;
+        };
+        let reported = self.reports.last(vm.id, active).map_or(*heard, |(at, _)| at);
+        host.heard.since(*heard) < NOTE_AGE_MAX && self.now.since(reported.max(*heard)) >= MANAGER_SILENT
+    }
+
+    /// See [`super::Master::misses`].
+    pub(super) fn misses(self, master: HostId) -> bool {
+        let of_master = || self.state.vms.values().filter(|vm| vm.authority.active == Some(master));
+        let is_recent =
+            |host: &Steadiness| (QUICK_DETECTION..QUICK_DETECTION * 2).contains(&self.now.since(host.heard));
+        self.steady.hosts.get(&master).is_some_and(is_recent)
+            && of_master().filter_map(|vm| vm.authority.memory).min() == Some(self.hosts.me())
+            && of_master().any(|vm| self.is_missed(vm))
     }
 }

@@ -71,9 +71,9 @@ impl Storage {
 impl Master {
     pub(super) fn alerts_of_storage(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            self.alert_of_room(host, None, self.findings.storage().get(&host.id).copied(), state, wanted);
+            self.alert_of_room(host, None, self.seen.findings.storage().get(&host.id).copied(), state, wanted);
             for (name, folder) in state.folders_on(host.id) {
-                let view = self.findings.folders(host.id).and_then(|folders| folders.get(&folder.id));
+                let view = self.seen.findings.folders(host.id).and_then(|folders| folders.get(&folder.id));
                 self.alert_of_room(host, Some(name), view.and_then(|view| view.room), state, wanted);
             }
         }
@@ -111,7 +111,7 @@ impl Master {
 
     /// A person can delete them to free space.
     fn largest_snapshots(&self, host: HostId, state: &PoolState) -> Vec<LargeSnapshot> {
-        let sizes = self.findings.snapshot_bytes(host).into_iter().flatten();
+        let sizes = self.seen.findings.snapshot_bytes(host).into_iter().flatten();
         let mut found: Vec<LargeSnapshot> = sizes
             .filter_map(|(id, bytes)| {
                 let snapshot = state.snapshots.get(id).filter(|snapshot| snapshot.is_listed())?;
@@ -126,7 +126,7 @@ impl Master {
     }
 
     fn alert_of_waiting_vm(&self, vm: &Vm, host: HostId, state: &PoolState, wanted: &mut Wanted) {
-        let Some((_, report)) = self.reports.get(&(vm.id, host)) else { return };
+        let Some((_, report)) = self.last_report(vm.id, host) else { return };
         let missing = report.disks.iter().filter_map(|disk| Some((disk.disk, disk.missing_room?)));
         // The disks of a VM can be on several file systems. The alert names the worst one.
         let Some((disk, MissingRoom { bytes, .. })) =

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Master;
 use super::alerts::Wanted;
 use super::hosts::{HostView, Path};
-use super::snapshots::REPORT_FRESH;
+use super::reports::REPORT_FRESH;
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
@@ -22,6 +22,7 @@ impl Master {
         for host in state.hosts().filter(|host| is_alive(host.id)) {
             self.alerts_of_own_trials(host, state, wanted);
             if self
+                .seen
                 .findings
                 .troubles()
                 .iter()
@@ -55,7 +56,7 @@ impl Master {
             return;
         }
         for host in state.hosts() {
-            let drives = self.findings.troubles().get(&host.id).and_then(|troubles| troubles.drives.as_ref());
+            let drives = self.seen.findings.troubles().get(&host.id).and_then(|troubles| troubles.drives.as_ref());
             wanted.keep(state.alerts_where(|kind| {
                 let AlertKind::DriveUnhealthy { host: of, device, serial, .. } = kind else { return false };
                 let is_same = |drive: &DoubtfulDrive| {
@@ -72,7 +73,7 @@ impl Master {
     }
 
     fn alerts_of_own_trials(&self, host: &Member, state: &PoolState, wanted: &mut Wanted) {
-        let Some(troubles) = self.findings.troubles().get(&host.id) else {
+        let Some(troubles) = self.seen.findings.troubles().get(&host.id) else {
             return wanted.keep(state.alerts_where(|kind| match kind {
                 AlertKind::FirewallDropsFrames { host: of, .. }
                 | AlertKind::UplinkManaged { host: of, .. }
@@ -96,14 +97,14 @@ impl Master {
     fn alerts_of_paths(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
         let is_alive = |host: HostId| self.host_view(now, host, state) == HostView::Alive;
         let mut found: BTreeMap<u8, (PathFault, BTreeSet<HostId>)> = BTreeMap::new();
-        for (from, troubles) in self.findings.troubles().iter().filter(|(from, _)| is_alive(**from)) {
+        for (from, troubles) in self.seen.findings.troubles().iter().filter(|(from, _)| is_alive(**from)) {
             for bad in troubles.paths.iter().filter(|bad| is_alive(bad.to) && state.members.contains_key(&bad.to)) {
                 let (fault, hosts) = found.entry(bad.path).or_insert((bad.fault, BTreeSet::new()));
                 *fault = bad.fault.max(*fault);
                 hosts.extend([*from, bad.to]);
             }
         }
-        if !self.findings.troubles().contains_key(&self.me) {
+        if !self.seen.findings.troubles().contains_key(&self.seen.hosts.me()) {
             wanted.keep(state.alerts_where(|kind| matches!(kind, AlertKind::NetworkFaulty { .. })));
         }
         let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());

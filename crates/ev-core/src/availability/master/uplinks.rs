@@ -7,7 +7,7 @@ use crate::pool::{AlertKind, PoolState};
 impl Master {
     pub(super) fn alerts_of_uplinks(&self, state: &PoolState, wanted: &mut Wanted) {
         for host in state.hosts() {
-            let Some(uplinks) = self.findings.uplinks(host.id) else {
+            let Some(uplinks) = self.seen.findings.uplinks(host.id) else {
                 let of_host =
                     |kind: &AlertKind| matches!(kind, AlertKind::UplinkDown { host: of, .. } if *of == host.id);
                 wanted.keep(state.alerts.iter().filter(|(_, alert)| alert.kind.as_ref().is_some_and(of_host)));
