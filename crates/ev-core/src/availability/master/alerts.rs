@@ -302,7 +302,8 @@ impl Master {
             let lacking = self.lacking(now, vm, state);
             let lacking = lacking.filter(|kind| !is_of_maintenance(kind, vm, state, wanted.unix_ms));
             let lacking = lacking.filter(|kind| !self.is_first_copy(now, kind, vm, state));
-            let causes = [self.failing(vm), self.refused_in_vain(vm.id, state), lacking, old_machine(vm, state)];
+            let causes =
+                [self.failing(vm), self.proposals.refused_in_vain(vm.id, state), lacking, old_machine(vm, state)];
             let alive = vm.hosts.iter().filter(|host| self.host_view(now, **host, state) == HostView::Alive);
             let reports = alive.filter_map(|host| self.last_report(vm.id, *host));
             let drives = reports.flat_map(|(_, report)| unusable_drives(vm, report, state));

@@ -42,7 +42,7 @@ impl Master {
         let mut vms: Vec<&Vm> = state.vms.values().collect();
         vms.sort_by_key(|vm| (vm.config.start_order, Reverse(vm.level), vm.id));
         for vm in vms {
-            if self.is_pending(now, vm, out) {
+            if self.proposals.is_pending(now, vm, out) {
                 continue;
             }
             let change = match vm.authority.power {
@@ -52,9 +52,9 @@ impl Master {
                     .or_else(|| self.arrival(now, vm, state))
                     .or_else(|| self.end_of_old_session(vm)),
             };
-            self.forget_refusal_of_other(vm.id, change.as_ref());
-            if let Some(change) = change.filter(|_| !self.was_just_refused(now, vm.id)) {
-                self.propose(now, vm, change, out);
+            self.proposals.forget_refusal_of_other(vm.id, change.as_ref());
+            if let Some(change) = change.filter(|_| !self.proposals.was_just_refused(now, vm.id)) {
+                self.proposals.propose(now, vm, change, out);
             }
         }
     }
@@ -117,7 +117,7 @@ impl Master {
         if let Some(host) = self.seen.at(now, state).can_go_on(vm) {
             return Some(AuthorityChange::Continue { host });
         }
-        if !self.lease_surely_over(now, vm, state) {
+        if !self.leases.is_surely_over(self.seen.at(now, state), vm) {
             return None;
         }
         let wanted_off = vm.desired.is_off();

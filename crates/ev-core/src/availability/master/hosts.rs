@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::leases::longest_lease;
 use super::reports::REPORT_FRESH;
 use super::view::View;
-use super::with_allowance;
 use crate::authority::Power;
 use crate::ids::HostId;
 use crate::pool::PoolState;
@@ -142,8 +142,7 @@ impl View<'_> {
 
     /// Whether a host has been silent for longer than any lease and any short network failure.
     pub(super) fn host_is_lost(self, host: HostId) -> bool {
-        let lease = with_allowance(Duration::from_millis(self.state.settings.lease_ms));
-        self.hosts.silence_of(self.now, host) >= lease.max(STUCK_AM)
+        self.hosts.silence_of(self.now, host) >= longest_lease(self.state).max(STUCK_AM)
     }
 
     pub(super) fn paths_heard(self, host: HostId) -> Vec<Path> {

@@ -28,11 +28,12 @@ mod hardware;
 mod hosts;
 mod isolation;
 mod kept;
+mod leases;
 mod leaving;
 mod moves;
 mod placement;
+mod proposals;
 mod reboots;
-mod refusals;
 mod reports;
 mod snapshots;
 mod steady;
@@ -76,29 +77,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::view::Observations;
-use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, MemberId, SnapshotId, VmId};
-use crate::pool::{Command, PoolState};
+use crate::pool::{Command, PoolState, Refusal};
 use crate::report::AmReport;
 use crate::time::Instant;
-use crate::vm::{Level, Vm};
 
 pub use hosts::{HostView, Path};
 pub use isolation::{Branch, Fork};
 pub use storage::{FolderView, Storage};
-
-/// Clocks of two machines may run at rates that differ by this much: a hundredth part is a hundred times what quartz does.
-const CLOCK_ALLOWANCE_PERCENT: u32 = 5;
-/// A proposal without a visible result is made again, the same, after this time.
-const PROPOSAL_REPEAT: Duration = Duration::from_secs(1);
-
-/// A proposal whose outcome is not known.
-#[derive(Debug)]
-struct Pending {
-    seen: Generation,
-    at: Instant,
-    change: AuthorityChange,
-}
 
 /// The answer to [`Master::renew`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,13 +99,6 @@ pub struct Renewed {
 pub struct Master {
     /// Since when hosts that were never heard are awaited.
     awaited: BTreeMap<HostId, Instant>,
-    /// Latest time, on this clock, at which a lease that was granted here can still count.
-    granted_until: BTreeMap<VmId, Instant>,
-    /// Proposals whose outcome is not known. A proposal that seems lost can still be committed, however late: until the
-    /// record moves on or the refusal is known, no other is made and no lease is granted under a record that is to go.
-    pending: BTreeMap<VmId, Pending>,
-    /// For each VM the last proposal, if the pool state refused it and it still holds.
-    refused: BTreeMap<VmId, refusals::Refused>,
     restarts: BTreeMap<VmId, guests::Restarts>,
     reboots: BTreeMap<VmId, reboots::Reboots>,
     moves: BTreeMap<VmId, moves::Seen>,
@@ -144,6 +123,8 @@ pub struct Master {
     /// Since when the VMs are off that were shut down for a host.
     off_since: BTreeMap<VmId, Instant>,
     seen: Observations,
+    leases: leases::Leases,
+    proposals: proposals::Proposals,
 }
 
 impl Master {
@@ -151,9 +132,6 @@ impl Master {
     pub fn new(me: HostId) -> Self {
         Self {
             awaited: BTreeMap::new(),
-            granted_until: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            refused: BTreeMap::new(),
             restarts: BTreeMap::new(),
             reboots: BTreeMap::new(),
             moves: BTreeMap::new(),
@@ -168,6 +146,8 @@ impl Master {
             empty_since: BTreeMap::new(),
             off_since: BTreeMap::new(),
             seen: Observations::new(me),
+            leases: leases::Leases::default(),
+            proposals: proposals::Proposals::default(),
         }
     }
 
@@ -240,7 +220,7 @@ impl Master {
         self.seen.hosts.leader_since()?;
         let (id, host) = (report.vm, report.host);
         self.seen.reports.take(now, report);
-        self.grant(now, id, host, state)
+        self.leases.grant(self.seen.at(now, state), &self.proposals, id, host)
     }
 
     /// The daemon of `host` asks for a VM whose AM there works and acts on the record `generation`. The same holds for the caller as with
@@ -261,20 +241,14 @@ impl Master {
         }
         let is_known = self.seen.reports.renew(now, vm, host);
         let is_newest = state.vms.get(&vm).is_some_and(|vm| vm.authority.generation == generation);
-        let lease = if is_newest { self.grant(now, vm, host, state) } else { None };
+        let lease =
+            if is_newest { self.leases.grant(self.seen.at(now, state), &self.proposals, vm, host) } else { None };
         Renewed { lease, report_wanted: !is_known || !is_newest }
     }
 
-    fn grant(&mut self, now: Instant, id: VmId, host: HostId, state: &PoolState) -> Option<Duration> {
-        let vm = state.vms.get(&id)?;
-        let lease = Duration::from_millis(state.settings.lease_ms);
-        let may_run = vm.authority.active == Some(host) && matches!(vm.authority.power, Power::On { .. });
-        let replaced = self.pending.get(&id).is_some_and(|pending| pending.seen == vm.authority.generation);
-        if !may_run || replaced || vm.level == Level::Unprotected {
-            return None;
-        }
-        self.granted_until.insert(id, now.after(with_allowance(lease)));
-        Some(lease)
+    /// The pool state refused the change proposed at generation `seen`: it will not be committed any more.
+    pub fn proposal_refused(&mut self, now: Instant, vm: VmId, seen: Generation, why: Refusal) {
+        self.proposals.note_refusal(now, vm, seen, why);
     }
 
     /// The newest report of a VM's AM on a host, and when it came.
@@ -316,41 +290,12 @@ impl Master {
     }
 
     fn forget_what_is_gone(&mut self, state: &PoolState) {
-        self.granted_until.retain(|vm, _| state.vms.contains_key(vm));
         self.restarts.retain(|vm, _| state.vms.contains_key(vm));
         self.reboots.retain(|vm, _| state.vms.contains_key(vm));
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
-        self.pending.retain(|vm, pending| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == pending.seen));
         self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
         self.seen.forget_what_is_gone(state);
-        // Whoever made the change: the next decision is made from a newer record.
-        self.refused.retain(|vm, refused| state.vms.get(vm).is_some_and(|vm| vm.authority.generation == refused.seen));
+        self.leases.forget_what_is_gone(state);
+        self.proposals.forget_what_is_gone(state);
     }
-
-    fn propose(&mut self, now: Instant, vm: &Vm, change: AuthorityChange, out: &mut Vec<Command>) {
-        let seen = vm.authority.generation;
-        self.pending.insert(vm.id, Pending { seen, at: now, change: change.clone() });
-        out.push(Command::VmAuthority { id: vm.id, if_generation: seen, change });
-    }
-
-    /// Whether a proposal is under way for this VM; one that has been for long is made again.
-    fn is_pending(&mut self, now: Instant, vm: &Vm, out: &mut Vec<Command>) -> bool {
-        let Some(pending) = self.pending.get(&vm.id) else { return false };
-        if now.since(pending.at) >= PROPOSAL_REPEAT {
-            let change = pending.change.clone();
-            self.propose(now, vm, change, out);
-        }
-        true
-    }
-
-    /// Whether no lease that the active host may hold for this VM can still count.
-    fn lease_surely_over(&self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let lease = with_allowance(Duration::from_millis(state.settings.lease_ms));
-        let Some(since) = self.seen.hosts.leader_since() else { return false };
-        now >= since.after(lease) && self.granted_until.get(&vm.id).is_none_or(|until| now >= *until)
-    }
-}
-
-fn with_allowance(lease: Duration) -> Duration {
-    lease + lease * CLOCK_ALLOWANCE_PERCENT / 100
 }

@@ -11,7 +11,8 @@
 
 use std::time::Duration;
 
-use super::{Master, PROPOSAL_REPEAT};
+use super::Master;
+use super::proposals::PROPOSAL_REPEAT;
 use crate::authority::{AuthorityChange, Power};
 use crate::features::FeatureLevel;
 use crate::ids::HostId;

@@ -2,6 +2,7 @@
 
 use super::tests::{Bench, at, report, since};
 use super::*;
+use crate::authority::AuthorityChange;
 use crate::pool::fixtures::{H1, H2, create, disk_id, pool, vm_id};
 use crate::pool::{Alert, Outcome, Refusal, Stamped};
 use crate::report::{DiskReport, EndCause, GuestState, ReplicaState};

@@ -2,9 +2,12 @@
 
 use super::tests::{Bench, TAKEOVER, at, report, since};
 use super::*;
+use crate::authority::AuthorityChange;
+use crate::authority::Power;
 use crate::pool::fixtures::{H1, H2, disk_id, memory_held, place, protect, vm_id};
 use crate::report::{EndCause, GuestState, Level3Report, Level3State};
 use crate::vm::Desired;
+use crate::vm::Level;
 
 pub(super) const CONTINUE: AuthorityChange = AuthorityChange::Continue { host: H2 };
 

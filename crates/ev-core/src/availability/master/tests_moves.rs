@@ -3,6 +3,7 @@
 use super::tests::{Bench, TAKEOVER, at, report, since};
 use super::tests_maintenance::leaves;
 use super::*;
+use crate::authority::AuthorityChange;
 use crate::features::FeatureLevel;
 use crate::pool::fixtures::{H1, H2, create, disk_id, pool, vm_id};
 use crate::pool::{JobKind, Purpose};
