@@ -349,7 +349,7 @@ impl Master {
     }
 
     fn failing(&self, vm: &Vm) -> Option<AlertKind> {
-        let times = self.failures(vm.id);
+        let times = self.guests.failures(vm.id);
         let active = vm.authority.active?;
         let (_, report) = self.last_report(vm.id, active)?;
         let ended = matches!(report.guest, GuestState::Ended { .. });

@@ -1,9 +1,14 @@
 //! What becomes of each guest.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Master;
+use super::leases::Leases;
+use super::moves::{self, Moves};
+use super::proposals::Proposals;
+use super::reboots::Reboots;
+use super::view::View;
 use crate::authority::{AuthorityChange, Power};
 use crate::ids::{Generation, HostId, VmId};
 use crate::pool::{Command, PoolState};
@@ -23,8 +28,8 @@ const FAILURES_BEFORE_OTHER_HOST: u32 = 3;
 
 /// Failures of one guest in a row.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Restarts {
-    pub(super) failures: u32,
+struct Restarts {
+    failures: u32,
     last: Instant,
     counted: Generation,
 }
@@ -37,72 +42,87 @@ struct Ended {
     clean: bool,
 }
 
-impl Master {
-    pub(super) fn settle_guests(&mut self, now: Instant, state: &PoolState, out: &mut Vec<Command>) {
-        let mut vms: Vec<&Vm> = state.vms.values().collect();
+/// What this master remembers of the starts of guests.
+#[derive(Debug, Default)]
+pub(super) struct Guests {
+    restarts: BTreeMap<VmId, Restarts>,
+    reboots: Reboots,
+    /// Since when a guest of a lower start order has been awaited.
+    waiting_since: BTreeMap<VmId, Instant>,
+}
+
+impl Guests {
+    pub(super) fn settle(
+        &mut self,
+        view: View<'_>,
+        (leases, moves): (&Leases, &Moves),
+        proposals: &mut Proposals,
+        out: &mut Vec<Command>,
+    ) {
+        let now = view.now;
+        let mut vms: Vec<&Vm> = view.state.vms.values().collect();
         vms.sort_by_key(|vm| (vm.config.start_order, Reverse(vm.level), vm.id));
         for vm in vms {
-            if self.proposals.is_pending(now, vm, out) {
+            if proposals.is_pending(now, vm, out) {
                 continue;
             }
             let change = match vm.authority.power {
-                Power::Off => self.start_of(now, vm, state),
+                Power::Off => self.start_of(view, vm),
                 Power::On { since } => self
-                    .change_of_running(now, vm, since, state)
-                    .or_else(|| self.arrival(now, vm, state))
-                    .or_else(|| self.end_of_old_session(vm)),
+                    .change_of_running(view, leases, vm, since)
+                    .or_else(|| moves.arrival(view, vm))
+                    .or_else(|| moves::end_of_old_session(view, vm)),
             };
-            self.proposals.forget_refusal_of_other(vm.id, change.as_ref());
-            if let Some(change) = change.filter(|_| !self.proposals.was_just_refused(now, vm.id)) {
-                self.proposals.propose(now, vm, change, out);
+            proposals.forget_refusal_of_other(vm.id, change.as_ref());
+            if let Some(change) = change.filter(|_| !proposals.was_just_refused(now, vm.id)) {
+                proposals.propose(now, vm, change, out);
             }
         }
+        self.reboots.tell(view.state, out);
     }
 
     /// A guest that is off and wished to run starts where it ran last, or at once on the other host if that one is away.
-    fn start_of(&mut self, now: Instant, vm: &Vm, state: &PoolState) -> Option<AuthorityChange> {
-        let is_wanted = !vm.desired.is_off() && vm.reverting.is_none() && state.check_not_held(vm.id).is_ok();
-        if !is_wanted || self.must_wait(now, vm, state) {
+    fn start_of(&mut self, view: View<'_>, vm: &Vm) -> Option<AuthorityChange> {
+        let is_wanted = !vm.desired.is_off() && vm.reverting.is_none() && view.state.check_not_held(vm.id).is_ok();
+        if !is_wanted || self.must_wait(view, vm) {
             return None;
         }
         // At level 0 nothing ends the guest of a host that is cut off. So the host to which it moves does not start it in place of that one.
         let others = vm.hosts.iter().copied().filter(|_| vm.moving.is_none() || vm.level != Level::Unprotected);
         let mut hosts = vm.authority.active.into_iter().chain(others);
-        let host = hosts.find(|host| self.seen.at(now, state).can_start_on(vm, *host))?;
+        let host = hosts.find(|host| view.can_start_on(vm, *host))?;
         Some(AuthorityChange::Start { host, clean: true })
     }
 
     /// Whether a guest of a lower start order is still to come up: at the pool's start as after a host's death.
-    fn must_wait(&mut self, now: Instant, vm: &Vm, state: &PoolState) -> bool {
-        let blocked = state.vms.values().any(|other| {
-            other.config.start_order < vm.config.start_order
-                && other.desired == Desired::Running
-                && !self.seen.at(now, state).runs(other)
+    fn must_wait(&mut self, view: View<'_>, vm: &Vm) -> bool {
+        let blocked = view.state.vms.values().any(|other| {
+            other.config.start_order < vm.config.start_order && other.desired == Desired::Running && !view.runs(other)
         });
         if !blocked {
             self.waiting_since.remove(&vm.id);
             return false;
         }
-        let from = *self.waiting_since.entry(vm.id).or_insert(now);
-        now.since(from) < START_ORDER_WAIT
+        let from = *self.waiting_since.entry(vm.id).or_insert(view.now);
+        view.now.since(from) < START_ORDER_WAIT
     }
 
     fn change_of_running(
         &mut self,
-        now: Instant,
+        view: View<'_>,
+        leases: &Leases,
         vm: &Vm,
         since: Generation,
-        state: &PoolState,
     ) -> Option<AuthorityChange> {
         let active = vm.authority.active?;
-        if self.seen.at(now, state).active_is_dead(vm, active) {
-            return self.takeover(now, vm, active, state);
+        if view.active_is_dead(vm, active) {
+            return self.takeover(view, leases, vm, active);
         }
-        let (_, report) = self.last_report(vm.id, active)?;
+        let (_, report) = view.reports.last(vm.id, active)?;
         match &report.guest {
             GuestState::Ended { since: of, cause, clean } if *of == since => {
                 let ended = Ended { since, active, cause: cause.clone(), clean: *clean };
-                self.after_end(now, vm, &ended, state)
+                self.after_end(view, vm, &ended)
             }
             GuestState::Absent
             | GuestState::Starting { .. }
@@ -112,31 +132,31 @@ impl Master {
         }
     }
 
-    fn takeover(&mut self, now: Instant, vm: &Vm, active: HostId, state: &PoolState) -> Option<AuthorityChange> {
+    fn takeover(&mut self, view: View<'_>, leases: &Leases, vm: &Vm, active: HostId) -> Option<AuthorityChange> {
         // No lease counts while a standby holds the memory, and a guest that goes on waits for no other one.
-        if let Some(host) = self.seen.at(now, state).can_go_on(vm) {
+        if let Some(host) = view.can_go_on(vm) {
             return Some(AuthorityChange::Continue { host });
         }
-        if !self.leases.is_surely_over(self.seen.at(now, state), vm) {
+        if !leases.is_surely_over(view, vm) {
             return None;
         }
         let wanted_off = vm.desired.is_off();
         if vm.level == Level::Unprotected {
             // The guest has no lease that could run out. If it still runs, its host ends it when it hears of this record.
-            let gone = wanted_off && self.seen.at(now, state).host_is_lost(active);
+            let gone = wanted_off && view.host_is_lost(active);
             return gone.then_some(AuthorityChange::Ended { clean: false });
         }
         if wanted_off {
             return Some(AuthorityChange::Ended { clean: false });
         }
         let mut others = vm.hosts.iter().copied().filter(|host| *host != active);
-        let other = others.find(|host| self.seen.at(now, state).can_start_on(vm, *host))?;
-        (!self.must_wait(now, vm, state)).then_some(AuthorityChange::Start { host: other, clean: false })
+        let other = others.find(|host| view.can_start_on(vm, *host))?;
+        (!self.must_wait(view, vm)).then_some(AuthorityChange::Start { host: other, clean: false })
     }
 
-    fn after_end(&mut self, now: Instant, vm: &Vm, ended: &Ended, state: &PoolState) -> Option<AuthorityChange> {
+    fn after_end(&mut self, view: View<'_>, vm: &Vm, ended: &Ended) -> Option<AuthorityChange> {
         let Ended { active, clean, .. } = *ended;
-        let standby = self.seen.at(now, state).can_go_on(vm);
+        let standby = view.can_go_on(vm);
         match (vm.desired, &ended.cause) {
             // A QEMU that died is survived like a host that died; it is no failure of the guest to start.
             (_, EndCause::Crashed(_) | EndCause::LeaseLost) if standby.is_some() => {
@@ -147,17 +167,17 @@ impl Master {
             }
             (Desired::Reboot | Desired::ForceReboot, EndCause::GuestShutdown | EndCause::Forced) => {
                 self.restarts.remove(&vm.id);
-                let host = self.seen.at(now, state).host_after_end(vm, active)?;
+                let host = view.host_after_end(vm, active)?;
                 Some(AuthorityChange::Start { host, clean })
             }
             (
                 Desired::Running | Desired::Reboot | Desired::ForceReboot,
                 cause @ (EndCause::GuestReboot | EndCause::Hung),
             ) => {
-                if !self.may_reboot(now, vm.id, ended.since, cause) {
+                if !self.reboots.may_reboot(view.now, vm.id, ended.since, cause) {
                     return None;
                 }
-                let host = self.seen.at(now, state).host_after_end(vm, active)?;
+                let host = view.host_after_end(vm, active)?;
                 Some(AuthorityChange::Start { host, clean })
             }
             (
@@ -168,12 +188,13 @@ impl Master {
                 | EndCause::Superseded
                 | EndCause::LeaseLost
                 | EndCause::DiskSetBack,
-            ) => self.restart(now, vm, ended, state),
+            ) => self.restart(view, vm, ended),
         }
     }
 
     /// Once at once, then with a pause that doubles; after some failures on the other host, in turn, if it may.
-    fn restart(&mut self, now: Instant, vm: &Vm, ended: &Ended, state: &PoolState) -> Option<AuthorityChange> {
+    fn restart(&mut self, view: View<'_>, vm: &Vm, ended: &Ended) -> Option<AuthorityChange> {
+        let now = view.now;
         let Ended { since, active, clean, .. } = *ended;
         let entry =
             self.restarts.entry(vm.id).or_insert(Restarts { failures: 0, last: now, counted: Generation::NONE });
@@ -186,14 +207,19 @@ impl Master {
         let Restarts { failures, last, .. } = *entry;
         let pause =
             failures.checked_sub(2).map(|doublings| RESTART_PAUSE_FIRST * 2_u32.saturating_pow(doublings.min(6)));
-        if pause.is_some_and(|pause| now.since(last) < pause.min(RESTART_PAUSE_LAST)) || self.must_wait(now, vm, state)
-        {
+        if pause.is_some_and(|pause| now.since(last) < pause.min(RESTART_PAUSE_LAST)) || self.must_wait(view, vm) {
             return None;
         }
-        let other = vm.authority.standby.filter(|host| self.seen.at(now, state).can_start_on(vm, *host));
+        let other = vm.authority.standby.filter(|host| view.can_start_on(vm, *host));
         let is_others_turn = failures >= FAILURES_BEFORE_OTHER_HOST && failures % 2 == 1;
-        let host = other.filter(|_| is_others_turn).or_else(|| self.seen.at(now, state).host_after_end(vm, active))?;
+        let host = other.filter(|_| is_others_turn).or_else(|| view.host_after_end(vm, active))?;
         Some(AuthorityChange::Start { host, clean })
+    }
+
+    pub(super) fn forget_what_is_gone(&mut self, state: &PoolState) {
+        self.restarts.retain(|vm, _| state.vms.contains_key(vm));
+        self.reboots.forget_what_is_gone(state);
+        self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
     }
 
     /// How often in a row a guest failed, for the alert.

@@ -99,11 +99,6 @@ pub struct Renewed {
 pub struct Master {
     /// Since when hosts that were never heard are awaited.
     awaited: BTreeMap<HostId, Instant>,
-    restarts: BTreeMap<VmId, guests::Restarts>,
-    reboots: BTreeMap<VmId, reboots::Reboots>,
-    moves: BTreeMap<VmId, moves::Seen>,
-    /// Since when a guest of a lower start order has been awaited.
-    waiting_since: BTreeMap<VmId, Instant>,
     /// Voters that do not answer, and since when.
     silent_voters: BTreeMap<MemberId, Instant>,
     /// The members that answer. Empty: they were not asked yet.
@@ -125,6 +120,8 @@ pub struct Master {
     seen: Observations,
     leases: leases::Leases,
     proposals: proposals::Proposals,
+    guests: guests::Guests,
+    moves: moves::Moves,
 }
 
 impl Master {
@@ -132,10 +129,6 @@ impl Master {
     pub fn new(me: HostId) -> Self {
         Self {
             awaited: BTreeMap::new(),
-            restarts: BTreeMap::new(),
-            reboots: BTreeMap::new(),
-            moves: BTreeMap::new(),
-            waiting_since: BTreeMap::new(),
             silent_voters: BTreeMap::new(),
             tried: BTreeMap::new(),
             held_back: BTreeMap::new(),
@@ -148,6 +141,8 @@ impl Master {
             seen: Observations::new(me),
             leases: leases::Leases::default(),
             proposals: proposals::Proposals::default(),
+            guests: guests::Guests::default(),
+            moves: moves::Moves::default(),
         }
     }
 
@@ -284,17 +279,15 @@ impl Master {
             return;
         }
         self.forget_what_is_gone(state);
-        self.settle_moves(now, state, out);
-        self.settle_guests(now, state, out);
-        self.tell_reboots(state, out);
+        let view = self.seen.at(now, state);
+        self.moves.settle(view, out);
+        self.guests.settle(view, (&self.leases, &self.moves), &mut self.proposals, out);
     }
 
     fn forget_what_is_gone(&mut self, state: &PoolState) {
-        self.restarts.retain(|vm, _| state.vms.contains_key(vm));
-        self.reboots.retain(|vm, _| state.vms.contains_key(vm));
-        self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
         self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
         self.seen.forget_what_is_gone(state);
+        self.guests.forget_what_is_gone(state);
         self.leases.forget_what_is_gone(state);
         self.proposals.forget_what_is_gone(state);
     }

@@ -142,7 +142,7 @@ fn a_qemu_that_dies_is_survived_and_counts_as_no_failure() {
     let from_ms = bench.now_ms;
     assert_eq!(bench.pass(60_000), [(1, CONTINUE)]);
     assert_eq!(bench.now_ms - from_ms, 50);
-    assert_eq!(bench.master.failures(vm_id(1)), 0);
+    assert_eq!(bench.master.guests.failures(vm_id(1)), 0);
     bench.commit((1, CONTINUE));
     assert_eq!(bench.pass(3_000), [], "the old end is not the new guest's");
 }

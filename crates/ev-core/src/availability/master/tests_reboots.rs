@@ -24,7 +24,7 @@ fn a_guest_that_reboots_starts_at_once_on_its_host_and_is_no_failure() {
     let from_ms = bench.now_ms;
     assert_eq!(bench.pass(1_000), [(1, AGAIN)]);
     assert_eq!(bench.now_ms - from_ms, 50);
-    assert_eq!(bench.master.failures(vm_id(1)), 0);
+    assert_eq!(bench.master.guests.failures(vm_id(1)), 0);
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_guest_that_reboots_without_end_waits_after_some_reboots_and_is_still_no_fai
         assert_eq!(bench.pass(2_000), []);
     }
     assert_eq!(waits_ms, [50, 50, 50, 50, 50, 10_050, 10_050]);
-    assert_eq!(bench.master.failures(vm_id(1)), 0);
+    assert_eq!(bench.master.guests.failures(vm_id(1)), 0);
     assert_eq!(bench.pass(60_000), [], "it runs");
     reboots(&mut bench);
     let from_ms = bench.now_ms;
