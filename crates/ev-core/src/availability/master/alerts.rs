@@ -1,5 +1,7 @@
 //! What a person should know, and do: raised when it becomes so, cleared when it is over.
 
+mod differences;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,27 +1,25 @@
 //! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge, offloads and timers at their next start.
 
-use super::Master;
+use super::view::View;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
-use crate::pool::{Command, HardwareChange, PoolState};
+use crate::pool::{Command, HardwareChange};
 use crate::vm::GuestSystem;
 
-impl Master {
-    pub(super) fn settle_hardware(&self, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
-        let features = state.features_at(unix_ms);
-        for vm in state.vms.values().filter(|vm| vm.reverting.is_none()) {
-            let (next, is_linux) = (vm.devices_of_next_start(), vm.config.system == GuestSystem::Linux);
-            for (has_it, level, change) in [
-                (next.has_bridge, FeatureLevel::HOT_PLUG, HardwareChange::AddBridge),
-                (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
-                (next.has_timers || is_linux, FeatureLevel::EXTRA_DEVICES, HardwareChange::AddTimers),
-            ] {
-                // At Level 3 both hosts must give the guest the same devices, and an AM can be older than its host's daemon.
-                let knows_it =
-                    |host: &HostId| self.last_report(vm.id, *host).is_some_and(|(_, report)| report.features >= level);
-                if !has_it && features >= level && vm.hosts.iter().all(knows_it) {
-                    out.push(Command::VmHardware { id: vm.id, change });
-                }
+pub(super) fn settle(view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
+    let features = view.state.features_at(unix_ms);
+    for vm in view.state.vms.values().filter(|vm| vm.reverting.is_none()) {
+        let (next, is_linux) = (vm.devices_of_next_start(), vm.config.system == GuestSystem::Linux);
+        for (has_it, level, change) in [
+            (next.has_bridge, FeatureLevel::HOT_PLUG, HardwareChange::AddBridge),
+            (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
+            (next.has_timers || is_linux, FeatureLevel::EXTRA_DEVICES, HardwareChange::AddTimers),
+        ] {
+            // At Level 3 both hosts must give the guest the same devices, and an AM can be older than its host's daemon.
+            let knows_it =
+                |host: &HostId| view.reports.last(vm.id, *host).is_some_and(|(_, report)| report.features >= level);
+            if !has_it && features >= level && vm.hosts.iter().all(knows_it) {
+                out.push(Command::VmHardware { id: vm.id, change });
             }
         }
     }
@@ -29,9 +27,11 @@ impl Master {
 
 #[cfg(test)]
 mod tests {
+    use super::super::Master;
     use super::super::tests::{at, report};
     use super::*;
     use crate::ids::DiskId;
+    use crate::pool::PoolState;
     use crate::pool::fixtures::{H1, H2, at_level_8, disk_id, protected, upgraded, vm_id};
     use crate::report::{AmReport, GuestState};
     use crate::vm::Device;
@@ -52,8 +52,9 @@ mod tests {
     fn asked(master: &Master, now_ms: u64, state: &PoolState) -> Vec<HardwareChange> {
         let mut out = Vec::new();
         // The time of day is wrong by a year.
-        master.settle_hardware(365 * DAY_MS, state, &mut out);
-        master.settle_deletions(at(now_ms), state, &mut out);
+        let view = master.seen.at(at(now_ms), state);
+        settle(view, 365 * DAY_MS, &mut out);
+        master.deletions.settle(view, &mut out);
         let change = |command| match command {
             Command::VmHardware { change, .. } => change,
             other => panic!("{other:?}"),
@@ -105,12 +106,12 @@ mod tests {
         let mut master = Master::new(H2);
         let disk: DiskId = disk_id(1, 0);
         change(&mut state, HardwareChange::Remove { device: Device::Disk(disk), released: None });
-        master.note_deletions(at(1_000), &state);
+        master.deletions.note(at(1_000), &state);
         let purge = HardwareChange::PurgeDisk { disk };
         assert_eq!(asked(&master, DAY_MS, &state), []);
         assert_eq!(asked(&master, DAY_MS + 1_000, &state), std::slice::from_ref(&purge));
         change(&mut state, purge);
-        master.note_deletions(at(DAY_MS + 2_000), &state);
+        master.deletions.note(at(DAY_MS + 2_000), &state);
         assert_eq!(asked(&master, DAY_MS + 2_000, &state), []);
     }
 }

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Master;
+use super::view::View;
 use crate::authority::Power;
-use crate::ids::HostId;
-use crate::pool::{Command, Maintenance, MaintenanceChange, PoolState, Stage, needs_host};
+use crate::ids::{HostId, VmId};
+use crate::pool::{Command, Maintenance, MaintenanceChange, Stage, needs_host};
 use crate::report::{EndCause, GuestState};
 use crate::time::Instant;
 use crate::vm::Vm;
@@ -30,37 +30,45 @@ enum Carrying {
     Failed(String),
 }
 
-impl Master {
+#[derive(Debug, Default)]
+pub(super) struct Leaving {
+    /// Since when no VM has needed each host that leaves service.
+    empty_since: BTreeMap<HostId, Instant>,
+    /// Since when the VMs are off that were shut down for a host.
+    off_since: BTreeMap<VmId, Instant>,
+}
+
+impl Leaving {
     /// Proposed until the state has it.
-    pub(super) fn settle_leaving(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn settle(&mut self, view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
+        let state = view.state;
         let is_empty = |(host, known): &(&HostId, &Maintenance)| {
             let is_needed = state.vms.values().any(|vm| needs_host(vm, **host));
             known.stage == Stage::Leaving && !is_needed && !awaits_power_failure(known, unix_ms)
         };
-        let since = |host: &HostId| self.empty_since.get(host).copied().unwrap_or(now);
+        let since = |host: &HostId| self.empty_since.get(host).copied().unwrap_or(view.now);
         self.empty_since = state.maintenance.iter().filter(is_empty).map(|(host, _)| (*host, since(host))).collect();
         let is_held = |vm: &&Vm| vm.authority.power == Power::Off && state.shut_down_for(vm.id).is_some();
-        let since = |vm: &Vm| self.off_since.get(&vm.id).copied().unwrap_or(now);
+        let since = |vm: &Vm| self.off_since.get(&vm.id).copied().unwrap_or(view.now);
         self.off_since = state.vms.values().filter(is_held).map(|vm| (vm.id, since(vm))).collect();
         for (host, known) in &state.maintenance {
-            let change = self.next_for_leaving(now, unix_ms, (*host, known), state);
+            let change = self.next_step(view, unix_ms, (*host, known));
             out.extend(change.map(|change| Command::Maintenance { host: *host, change }));
         }
     }
 
-    fn next_for_leaving(
+    fn next_step(
         &self,
-        now: Instant,
+        view: View<'_>,
         unix_ms: u64,
         (host, known): (HostId, &Maintenance),
-        state: &PoolState,
     ) -> Option<MaintenanceChange> {
         let empty_since = *self.empty_since.get(&host)?;
         let insists = known.how.force || known.how.system_stops;
         let is_late = known.how.until.is_some_and(|until| unix_ms >= until.guests_unix_ms);
         let (mut guests, mut waits) = (BTreeMap::new(), false);
-        for (vm, since) in state.not_carried(host) {
-            match self.carrying(now, vm, empty_since, state) {
+        for (vm, since) in view.state.not_carried(host) {
+            match self.carrying(view, vm, empty_since) {
                 Carrying::Failed(why) if !insists => {
                     return Some(MaintenanceChange::End { stay: false, why: Some(why) });
                 }
@@ -73,27 +81,24 @@ impl Master {
     }
 
     /// Only a report that came after `empty_since` counts.
-    fn carrying(&self, now: Instant, vm: &Vm, empty_since: Instant, state: &PoolState) -> Carrying {
+    fn carrying(&self, view: View<'_>, vm: &Vm, empty_since: Instant) -> Carrying {
         if vm.authority.power == Power::Off {
-            let works =
-                |host: &HostId| self.seen.at(now, state).is_heard(*host) && state.stage_of(*host) != Some(Stage::Out);
-            let is_recent = self.off_since.get(&vm.id).is_some_and(|since| now.since(*since) < LAST_WRITES_MAX);
+            let works = |host: &HostId| view.is_heard(*host) && view.state.stage_of(*host) != Some(Stage::Out);
+            let is_recent = self.off_since.get(&vm.id).is_some_and(|since| view.now.since(*since) < LAST_WRITES_MAX);
             let may_get_in_sync = vm.hosts.iter().all(works) && is_recent;
             return if may_get_in_sync { Carrying::NotYet } else { Carrying::Shown };
         }
         let Some(active) = vm.authority.active else { return Carrying::NotYet };
-        let report = self.last_report(vm.id, active).filter(|(at, _)| *at > empty_since).map(|(_, report)| report);
-        let (name, host) = (&vm.name, state.member_name(active));
+        let report = view.reports.last(vm.id, active).filter(|(at, _)| *at > empty_since).map(|(_, report)| report);
+        let (name, host) = (&vm.name, view.state.member_name(active));
         match report.map(|report| &report.guest) {
             Some(GuestState::Ended { since, cause: EndCause::StartFailed(why), .. })
                 if vm.authority.power == (Power::On { since: *since }) =>
             {
                 Carrying::Failed(format!("{name} can't start on {host}: {why}"))
             }
-            Some(_) if self.seen.at(now, state).runs(vm) && self.seen.at(now, state).has_newest_disks(vm, active) => {
-                Carrying::Shown
-            }
-            Some(_) | None if now.since(empty_since) < SHOWN_MAX => Carrying::NotYet,
+            Some(_) if view.runs(vm) && view.has_newest_disks(vm, active) => Carrying::Shown,
+            Some(_) | None if view.now.since(empty_since) < SHOWN_MAX => Carrying::NotYet,
             Some(_) | None => {
                 Carrying::Failed(format!("{host} has not reported that it runs {name}: see ev vm-show {name}"))
             }

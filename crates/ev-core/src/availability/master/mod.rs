@@ -35,6 +35,7 @@ mod placement;
 mod proposals;
 mod reboots;
 mod reports;
+mod room;
 mod snapshots;
 mod steady;
 mod storage;
@@ -77,7 +78,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use self::view::Observations;
-use crate::ids::{Generation, HostId, MemberId, SnapshotId, VmId};
+use crate::ids::{Generation, HostId, MemberId, VmId};
 use crate::pool::{Command, PoolState, Refusal};
 use crate::report::AmReport;
 use crate::time::Instant;
@@ -107,21 +108,15 @@ pub struct Master {
     held_back: BTreeMap<String, Instant>,
     /// Since when a guest at level 3 has run without a host that could go on from its memory.
     without_memory_since: BTreeMap<VmId, Instant>,
-    /// When a host with less than its reserve first and last had a snapshot that Evenkeel took for its own use.
-    own_snapshot_seen: BTreeMap<HostId, (Instant, Instant)>,
-    /// Since when hosts report nothing of a copy that they should have.
-    missing_copies: BTreeMap<(SnapshotId, HostId), Instant>,
-    /// When this host first saw each set of files that are kept.
-    deletions: BTreeMap<deletions::Deletion, Instant>,
-    /// Since when no VM has needed each host that leaves service.
-    empty_since: BTreeMap<HostId, Instant>,
-    /// Since when the VMs are off that were shut down for a host.
-    off_since: BTreeMap<VmId, Instant>,
     seen: Observations,
     leases: leases::Leases,
     proposals: proposals::Proposals,
     guests: guests::Guests,
     moves: moves::Moves,
+    deletions: deletions::Deletions,
+    room: room::Room,
+    copies: snapshots::Copies,
+    leaving: leaving::Leaving,
 }
 
 impl Master {
@@ -133,16 +128,15 @@ impl Master {
             tried: BTreeMap::new(),
             held_back: BTreeMap::new(),
             without_memory_since: BTreeMap::new(),
-            own_snapshot_seen: BTreeMap::new(),
-            missing_copies: BTreeMap::new(),
-            deletions: BTreeMap::new(),
-            empty_since: BTreeMap::new(),
-            off_since: BTreeMap::new(),
             seen: Observations::new(me),
             leases: leases::Leases::default(),
             proposals: proposals::Proposals::default(),
             guests: guests::Guests::default(),
             moves: moves::Moves::default(),
+            deletions: deletions::Deletions::default(),
+            room: room::Room::default(),
+            copies: snapshots::Copies::default(),
+            leaving: leaving::Leaving::default(),
         }
     }
 
@@ -256,14 +250,15 @@ impl Master {
     /// `unix_ms` stamps alerts.
     pub fn tick(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
         self.decide(now, state, out);
-        self.note_deletions(now, state);
+        self.deletions.note(now, state);
         if self.leads() && state.pool.is_some() {
-            self.settle_deletions(now, state, out);
-            self.make_room(now, unix_ms, state, out);
-            self.settle_hardware(unix_ms, state, out);
-            self.settle_leaving(now, unix_ms, state, out);
-            self.settle_comparisons(unix_ms, state, out);
-            self.settle_snapshots(now, unix_ms, state, out);
+            let view = self.seen.at(now, state);
+            self.deletions.settle(view, out);
+            self.room.make(view, unix_ms, out);
+            hardware::settle(view, unix_ms, out);
+            self.leaving.settle(view, unix_ms, out);
+            comparisons::settle(view, unix_ms, out);
+            self.copies.settle(view, unix_ms, out);
             self.note_lacking_memory(now, state);
             self.note_newcomers(now, state);
             self.settle_alerts(now, unix_ms, state, out);
@@ -285,7 +280,6 @@ impl Master {
     }
 
     fn forget_what_is_gone(&mut self, state: &PoolState) {
-        self.own_snapshot_seen.retain(|host, _| state.members.contains_key(host));
         self.seen.forget_what_is_gone(state);
         self.guests.forget_what_is_gone(state);
         self.leases.forget_what_is_gone(state);

@@ -1,11 +1,13 @@
 //! Copies of snapshots: puts into the pool state what the Availability Managers report of them.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Master;
+use super::deletions;
 use super::reports::REPORT_FRESH;
+use super::view::View;
 use crate::ids::{HostId, SnapshotId};
-use crate::pool::{Command, PoolState, Snapshot, SnapshotChange, SnapshotStanding};
+use crate::pool::{Command, Snapshot, SnapshotChange, SnapshotStanding};
 use crate::report::{AmReport, ReplicaState, SnapshotStage};
 use crate::time::Instant;
 
@@ -14,29 +16,36 @@ const MISSING: Duration = Duration::from_secs(20);
 /// Hosts are asked within seconds. One that was asked for longer ago was given up.
 const ASKED_MAX_MS: u64 = 600_000;
 
-impl Master {
+#[derive(Debug, Default)]
+pub(super) struct Copies {
+    /// Since when hosts report nothing of a copy that they should have.
+    missing_since: BTreeMap<(SnapshotId, HostId), Instant>,
+}
+
+impl Copies {
     /// Proposed until the state has it.
-    pub(super) fn settle_snapshots(&mut self, now: Instant, unix_ms: u64, state: &PoolState, out: &mut Vec<Command>) {
+    pub(super) fn settle(&mut self, view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
+        let View { now, state, .. } = view;
         let is_given_up = |snapshot: &Snapshot| {
             snapshot.standing == SnapshotStanding::Asked && unix_ms > snapshot.unix_ms.saturating_add(ASKED_MAX_MS)
         };
         let given_up = state.snapshots.iter().filter(|(_, snapshot)| is_given_up(snapshot));
         out.extend(given_up.map(|(id, _)| Command::Snapshot { id: *id, change: SnapshotChange::Delete }));
         state.backup_chores(unix_ms, out);
-        let mut missing = std::mem::take(&mut self.missing_copies);
+        let mut missing = std::mem::take(&mut self.missing_since);
         let taken = state.snapshots.iter().filter(|(_, snapshot)| snapshot.standing == SnapshotStanding::Taken);
         for (id, snapshot) in taken {
             for host in state.vms.get(&snapshot.vm).into_iter().flat_map(|vm| vm.hosts.iter().copied()) {
-                let Some((at, report)) = self.last_report(snapshot.vm, host) else { continue };
+                let Some((at, report)) = view.reports.last(snapshot.vm, host) else { continue };
                 let since = missing.remove(&(*id, host)).unwrap_or(now);
                 let is_fresh = now.since(at) < REPORT_FRESH;
                 // Its replicas can lie on other storages, which are there.
-                let is_away = matches!(self.seen.findings.storage_away(host), Some(Some(_)));
+                let is_away = matches!(view.findings.storage_away(host), Some(Some(_)));
                 match change_of(*id, snapshot, host, report) {
                     Told::AsKnown => {}
                     Told::Changed(change) => out.push(Command::Snapshot { id: *id, change }),
                     // Some of its disks may be whole, so it stays listed until another copy is proved.
-                    Told::Damaged if self.host_with_whole_copy(now, *id, state).is_none() => {}
+                    Told::Damaged if deletions::host_with_whole_copy(view, *id).is_none() => {}
                     Told::Damaged => {
                         let why = "a part of its files is missing there".to_owned();
                         out.push(Command::Snapshot { id: *id, change: SnapshotChange::Gone { host, why } });
@@ -45,10 +54,10 @@ impl Master {
                     Told::Missing if now.since(since) >= MISSING => {
                         let why = "its files are missing there".to_owned();
                         out.push(Command::Snapshot { id: *id, change: SnapshotChange::Gone { host, why } });
-                        self.missing_copies.insert((*id, host), since);
+                        self.missing_since.insert((*id, host), since);
                     }
                     Told::Missing => {
-                        self.missing_copies.insert((*id, host), since);
+                        self.missing_since.insert((*id, host), since);
                     }
                 }
             }
