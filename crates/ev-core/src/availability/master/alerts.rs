@@ -1,10 +1,17 @@
 //! What a person should know, and do: raised when it becomes so, cleared when it is over.
 
 mod differences;
+mod isolation;
+mod kept;
+mod storage;
+mod trials;
+mod uplinks;
+mod voters;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub(super) use self::voters::Voters;
 use super::Master;
 use super::hosts::{HostView, Path};
 use crate::authority::Power;
@@ -154,14 +161,15 @@ impl Master {
         self.alerts_of_host_troubles(state, &mut wanted);
         alerts_of_processors(state, &mut wanted);
         self.alerts_of_vms(now, state, &mut wanted);
-        self.alerts_of_put_aside(state, &mut wanted);
-        self.alerts_of_missing_storages(state, &mut wanted);
-        self.alerts_of_storage(now, state, &mut wanted);
-        self.alerts_of_uplinks(state, &mut wanted);
-        self.alerts_of_isolation(state, &mut wanted);
-        self.alerts_of_comparisons(state, &mut wanted);
-        self.alerts_of_votes(now, state, &mut wanted);
-        self.alerts_of_trials(now, state, &mut wanted);
+        let view = self.seen.at(now, state);
+        kept::add_put_aside(view, &mut wanted);
+        kept::add_missing_storages(view, &mut wanted);
+        storage::add(view, &mut wanted);
+        uplinks::add(view, &mut wanted);
+        isolation::add(view, &mut wanted);
+        differences::add(view, &mut wanted);
+        self.voters.add(view, &mut wanted);
+        trials::add(view, &mut wanted);
         for (object, kind) in crate::schedules::alerts(state, wanted.unix_ms) {
             wanted.add(object, kind);
         }
@@ -267,7 +275,7 @@ impl Master {
                 continue;
             }
             if state.awaited.contains(&host.id) {
-                if !self.has_forked(host) {
+                if !isolation::has_forked(self.seen.at(now, state), host) {
                     wanted.add(&host.name, AlertKind::HostAwaited { host: host.id });
                 }
                 continue;
@@ -291,11 +299,6 @@ impl Master {
         if state.is_pair() && !state.decides_by_isolation() {
             let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
             wanted.add(pool, AlertKind::NoQuorumServer);
-        }
-        let silent_for_long =
-            |server: &&Member| self.silent_voters.get(&server.id).is_some_and(|since| now.since(*since) >= SILENCE);
-        for server in state.quorum_servers().filter(silent_for_long) {
-            wanted.add(&server.name, AlertKind::QuorumServerSilent { server: server.id });
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FolderView, Fork, Master, Storage};
+use super::{Branch, FolderView, Master, Storage};
 use crate::detour::UplinkReport;
 use crate::ids::{HostId, SnapshotId, StorageId};
 use crate::pool::PoolState;
@@ -11,6 +11,13 @@ use crate::troubles::HostTroubles;
 
 /// Why something does not work. `None`: it works.
 pub(super) type Trouble = Option<String>;
+
+/// Two hosts that have continued without each other, when they met again.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fork {
+    pub here: Branch,
+    pub there: Branch,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {

@@ -26,8 +26,6 @@ mod findings;
 mod guests;
 mod hardware;
 mod hosts;
-mod isolation;
-mod kept;
 mod leases;
 mod leaving;
 mod moves;
@@ -69,10 +67,7 @@ mod tests_steady;
 mod tests_storage;
 #[cfg(test)]
 mod tests_uplinks;
-mod trials;
-mod uplinks;
 mod view;
-mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -82,9 +77,11 @@ use crate::ids::{Generation, HostId, MemberId, VmId};
 use crate::pool::{Command, PoolState, Refusal};
 use crate::report::AmReport;
 use crate::time::Instant;
+use crate::troubles::Answered;
 
+pub use ev_types::continuation::Branch;
+pub use findings::Fork;
 pub use hosts::{HostView, Path};
-pub use isolation::{Branch, Fork};
 pub use storage::{FolderView, Storage};
 
 /// The answer to [`Master::renew`].
@@ -100,10 +97,6 @@ pub struct Renewed {
 pub struct Master {
     /// Since when hosts that were never heard are awaited.
     awaited: BTreeMap<HostId, Instant>,
-    /// Voters that do not answer, and since when.
-    silent_voters: BTreeMap<MemberId, Instant>,
-    /// The members that answer. Empty: they were not asked yet.
-    tried: BTreeMap<MemberId, voters::Tried>,
     /// Since when each alert waits that is not raised yet, by its key.
     held_back: BTreeMap<String, Instant>,
     /// Since when a guest at level 3 has run without a host that could go on from its memory.
@@ -117,6 +110,7 @@ pub struct Master {
     room: room::Room,
     copies: snapshots::Copies,
     leaving: leaving::Leaving,
+    voters: alerts::Voters,
 }
 
 impl Master {
@@ -124,8 +118,6 @@ impl Master {
     pub fn new(me: HostId) -> Self {
         Self {
             awaited: BTreeMap::new(),
-            silent_voters: BTreeMap::new(),
-            tried: BTreeMap::new(),
             held_back: BTreeMap::new(),
             without_memory_since: BTreeMap::new(),
             seen: Observations::new(me),
@@ -137,6 +129,7 @@ impl Master {
             room: room::Room::default(),
             copies: snapshots::Copies::default(),
             leaving: leaving::Leaving::default(),
+            voters: alerts::Voters::default(),
         }
     }
 
@@ -197,10 +190,12 @@ impl Master {
 
     /// Which voters gave no answer when they were last asked.
     pub fn voters_asked(&mut self, now: Instant, silent: &BTreeSet<MemberId>) {
-        self.silent_voters.retain(|voter, _| silent.contains(voter));
-        for voter in silent {
-            self.silent_voters.entry(*voter).or_insert(now);
-        }
+        self.voters.asked(now, silent);
+    }
+
+    /// How the members have answered just now. The pool master is among them, and silent ones are not.
+    pub fn members_answered(&mut self, now: Instant, answers: BTreeMap<MemberId, Answered>) {
+        self.voters.answered(now, answers);
     }
 
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member

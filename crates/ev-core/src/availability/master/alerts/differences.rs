@@ -1,37 +1,36 @@
 //! Alerts about replicas that differ, and about blocks that a repair has replaced.
 
-use super::super::Master;
 use super::Wanted;
+use crate::availability::master::view::View;
 use crate::ids::{DiskId, HostId, VmId};
-use crate::pool::{AlertKind, PoolState};
+use crate::pool::AlertKind;
 
-impl Master {
-    pub(super) fn alerts_of_comparisons(&self, state: &PoolState, wanted: &mut Wanted) {
-        let name = |host: &HostId| state.member_name(*host);
-        for vm in state.vms.values().filter(|vm| vm.hosts.len() > 1) {
-            for (index, disk) in vm.config.all_disks() {
-                let (vm_id, disk) = (vm.id, disk.id);
-                if let Some(last) = state.compared.get(&disk).filter(|last| last.different_bytes > 0) {
-                    let (hosts, outcome) = (vm.hosts.iter().map(name).collect(), last.clone());
-                    wanted.add(&vm.name, AlertKind::ReplicasDiffer { disk, index, hosts, outcome });
-                }
-                // The blocks that a repair replaced are kept until a person puts them back or removes them.
-                for host in vm.hosts.iter().copied() {
-                    let bytes = self.replaced_bytes(vm_id, host, disk);
-                    if bytes > 0 {
-                        let host_name = name(&host);
-                        let kind = AlertKind::BlocksReplaced { vm: vm_id, disk, index, host, host_name, bytes };
-                        wanted.add(&vm.name, kind);
-                    }
+pub(super) fn add(view: View<'_>, wanted: &mut Wanted) {
+    let state = view.state;
+    let name = |host: &HostId| state.member_name(*host);
+    for vm in state.vms.values().filter(|vm| vm.hosts.len() > 1) {
+        for (index, disk) in vm.config.all_disks() {
+            let (vm_id, disk) = (vm.id, disk.id);
+            if let Some(last) = state.compared.get(&disk).filter(|last| last.different_bytes > 0) {
+                let (hosts, outcome) = (vm.hosts.iter().map(name).collect(), last.clone());
+                wanted.add(&vm.name, AlertKind::ReplicasDiffer { disk, index, hosts, outcome });
+            }
+            // The blocks that a repair replaced are kept until a person puts them back or removes them.
+            for host in vm.hosts.iter().copied() {
+                let bytes = replaced_bytes(view, vm_id, host, disk);
+                if bytes > 0 {
+                    let host_name = name(&host);
+                    let kind = AlertKind::BlocksReplaced { vm: vm_id, disk, index, host, host_name, bytes };
+                    wanted.add(&vm.name, kind);
                 }
             }
         }
     }
+}
 
-    fn replaced_bytes(&self, vm: VmId, host: HostId, disk: DiskId) -> u64 {
-        let disks = self.last_report(vm, host).map_or(&[][..], |(_, report)| &report.disks);
-        disks.iter().find(|report| report.disk == disk).map_or(0, |report| report.replaced_bytes)
-    }
+fn replaced_bytes(view: View<'_>, vm: VmId, host: HostId, disk: DiskId) -> u64 {
+    let disks = view.reports.last(vm, host).map_or(&[][..], |(_, report)| &report.disks);
+    disks.iter().find(|report| report.disk == disk).map_or(0, |report| report.replaced_bytes)
 }
 
 #[cfg(test)]

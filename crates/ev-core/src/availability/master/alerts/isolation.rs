@@ -1,12 +1,11 @@
 //! Alerts about pools of two hosts that decide by an isolation address: a host that does not reach it, and two hosts that have continued without each
 //! other.
 
-pub use ev_types::continuation::Branch;
-
-use super::Master;
-use super::alerts::Wanted;
+use super::Wanted;
+use crate::availability::master::view::View;
+use crate::availability::master::{Branch, Fork};
 use crate::ids::VmId;
-use crate::pool::{AlertKind, Member, PoolState, Side};
+use crate::pool::{AlertKind, Member, Side};
 
 const MIB: u64 = 1 << 20;
 const MINUTE_MS: u64 = 60_000;
@@ -16,41 +15,33 @@ fn side(branch: &Branch, vm: VmId) -> Side {
     Side { host: branch.host.clone(), minutes: branch.alone_for_ms / MINUTE_MS, mib: bytes.div_ceil(MIB) }
 }
 
-/// Two hosts that have continued without each other, when they met again.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Fork {
-    pub here: Branch,
-    pub there: Branch,
+/// Whether a host answers, and has continued the pool as well.
+pub(super) fn has_forked(view: View<'_>, host: &Member) -> bool {
+    view.findings.fork().is_some_and(|fork| fork.there.host == host.name)
 }
 
-impl Master {
-    /// Whether a host answers, and has continued the pool as well.
-    pub(super) fn has_forked(&self, host: &Member) -> bool {
-        self.seen.findings.fork().is_some_and(|fork| fork.there.host == host.name)
-    }
-
-    pub(super) fn alerts_of_isolation(&self, state: &PoolState, wanted: &mut Wanted) {
-        // In other pools, no host asks the address.
-        let address = state.settings.isolation_address.filter(|_| state.decides_by_isolation());
-        for (host, address) in state.hosts().filter_map(|host| Some((host, address?))) {
-            let kind = AlertKind::IsolationAddressSilent { host: host.id, address };
-            match self.seen.findings.reaches_isolation(host.id) {
-                Some(true) => {}
-                Some(false) => wanted.add(&host.name, kind),
-                None => wanted.keep(state.alerts.get_key_value(&kind.key())),
-            }
+pub(super) fn add(view: View<'_>, wanted: &mut Wanted) {
+    let state = view.state;
+    // In other pools, no host asks the address.
+    let address = state.settings.isolation_address.filter(|_| state.decides_by_isolation());
+    for (host, address) in state.hosts().filter_map(|host| Some((host, address?))) {
+        let kind = AlertKind::IsolationAddressSilent { host: host.id, address };
+        match view.findings.reaches_isolation(host.id) {
+            Some(true) => {}
+            Some(false) => wanted.add(&host.name, kind),
+            None => wanted.keep(state.alerts.get_key_value(&kind.key())),
         }
-        let Some(Fork { here, there }) = self.seen.findings.fork() else { return };
-        let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
-        wanted.add(pool, AlertKind::PoolForked { other: there.host.clone() });
-        let is_changed = |vm: &VmId| [here, there].iter().any(|side| side.changed_bytes.contains_key(vm));
-        for vm in state.vms.values().filter(|vm| is_changed(&vm.id)) {
-            let kind = AlertKind::VmForked { vm: vm.id, here: side(here, vm.id), there: side(there, vm.id) };
-            match state.alerts.get_key_value(&kind.key()) {
-                // The amounts are those of the moment at which both met. Others would make an event each time.
-                Some(standing) => wanted.keep([standing]),
-                None => wanted.add(&vm.name, kind),
-            }
+    }
+    let Some(Fork { here, there }) = view.findings.fork() else { return };
+    let pool = state.pool.as_ref().map_or("", |pool| pool.name.as_str());
+    wanted.add(pool, AlertKind::PoolForked { other: there.host.clone() });
+    let is_changed = |vm: &VmId| [here, there].iter().any(|side| side.changed_bytes.contains_key(vm));
+    for vm in state.vms.values().filter(|vm| is_changed(&vm.id)) {
+        let kind = AlertKind::VmForked { vm: vm.id, here: side(here, vm.id), there: side(there, vm.id) };
+        match state.alerts.get_key_value(&kind.key()) {
+            // The amounts are those of the moment at which both met. Others would make an event each time.
+            Some(standing) => wanted.keep([standing]),
+            None => wanted.add(&vm.name, kind),
         }
     }
 }
@@ -61,9 +52,11 @@ mod tests {
 
     use std::net::IpAddr;
 
-    use super::super::tests::at;
-    use super::super::tests_storage::alerts;
     use super::*;
+    use crate::availability::master::Master;
+    use crate::availability::master::tests::at;
+    use crate::availability::master::tests_storage::alerts;
+    use crate::pool::PoolState;
     use crate::pool::fixtures::{H1, H2, QUORUM, protected, upgraded, vm_id};
     use crate::pool::{Command, Settings};
 

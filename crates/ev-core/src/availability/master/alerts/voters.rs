@@ -1,13 +1,13 @@
-//! Alerts about members whose vote does not count, or soon will not. A vote counts by what the member has confirmed.
+//! Alerts about members that do not answer, or whose vote does not count, or soon will not. A vote counts by what the member has confirmed.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::Master;
-use super::alerts::Wanted;
+use super::{SILENCE, Wanted};
 use crate::authority::Power;
+use crate::availability::master::view::View;
 use crate::ids::MemberId;
-use crate::pool::{AlertKind, Member, MemberKind, PoolState};
+use crate::pool::{AlertKind, Member, MemberKind};
 use crate::time::Instant;
 use crate::troubles::Answered;
 
@@ -21,7 +21,7 @@ const UNCONFIRMED: Duration = Duration::from_secs(5);
 
 /// The last answers of a member.
 #[derive(Debug)]
-pub(super) struct Tried {
+struct Tried {
     last: Answered,
     trips: VecDeque<Duration>,
     unconfirmed_since: Option<Instant>,
@@ -34,9 +34,23 @@ impl Tried {
     }
 }
 
-impl Master {
-    /// How the members have answered just now. The pool master is among them, and silent ones are not.
-    pub fn members_answered(&mut self, now: Instant, answers: BTreeMap<MemberId, Answered>) {
+#[derive(Debug, Default)]
+pub struct Voters {
+    /// Voters that do not answer, and since when.
+    silent_since: BTreeMap<MemberId, Instant>,
+    /// The members that answer. Empty: they were not asked yet.
+    tried: BTreeMap<MemberId, Tried>,
+}
+
+impl Voters {
+    pub fn asked(&mut self, now: Instant, silent: &BTreeSet<MemberId>) {
+        self.silent_since.retain(|voter, _| silent.contains(voter));
+        for voter in silent {
+            self.silent_since.entry(*voter).or_insert(now);
+        }
+    }
+
+    pub fn answered(&mut self, now: Instant, answers: BTreeMap<MemberId, Answered>) {
         let mut before = std::mem::take(&mut self.tried);
         for (member, last) in answers {
             let (mut trips, since) =
@@ -48,7 +62,8 @@ impl Master {
         }
     }
 
-    pub(super) fn alerts_of_votes(&self, now: Instant, state: &PoolState, wanted: &mut Wanted) {
+    pub(super) fn add(&self, view: View<'_>, wanted: &mut Wanted) {
+        let state = view.state;
         for member in state.members.values() {
             let standing = state.alerts_of_vote(member.id);
             let Some(tried) = self.tried.get(&member.id) else {
@@ -60,7 +75,7 @@ impl Master {
             let standing: Vec<_> = standing.collect();
             let was_slow =
                 standing.iter().find(|(_, alert)| matches!(alert.kind, Some(AlertKind::QuorumServerSlow { .. })));
-            match (alert_of_vote(now, member, tried, was_slow.is_some()), was_slow) {
+            match (alert_of_vote(view.now, member, tried, was_slow.is_some()), was_slow) {
                 // Each other figure would be another event.
                 (Some(AlertKind::QuorumServerSlow { votes, .. }), Some(slow)) if matches!(slow.1.kind, Some(AlertKind::QuorumServerSlow { votes: known, .. }) if known == votes) =>
                 {
@@ -72,23 +87,28 @@ impl Master {
                 (None, _) => {}
             }
         }
-        state.quorum_servers().for_each(|server| self.alert_of_place(server, state, wanted));
-    }
-
-    /// A quorum server in a VM of its own pool fails together with a host.
-    fn alert_of_place(&self, server: &Member, state: &PoolState, wanted: &mut Wanted) {
-        let has_address = |vm: &&crate::vm::Vm| {
-            let report = vm.authority.active.and_then(|host| self.last_report(vm.id, host));
-            let runs = vm.authority.power != Power::Off;
-            match report {
-                Some((_, report)) => runs && report.addresses.contains(&server.peer.ip()),
-                None => runs && state.vm_of_quorum_server(server.id) == Some(vm.id),
+        for server in state.quorum_servers() {
+            if self.silent_since.get(&server.id).is_some_and(|since| view.now.since(*since) >= SILENCE) {
+                wanted.add(&server.name, AlertKind::QuorumServerSilent { server: server.id });
             }
-        };
-        if let Some(vm) = state.vms.values().find(has_address) {
-            let kind = AlertKind::QuorumServerInPool { server: server.id, vm: vm.id, vm_name: vm.name.clone() };
-            wanted.add(&server.name, kind);
+            alert_of_place(view, server, wanted);
         }
+    }
+}
+
+/// A quorum server in a VM of its own pool fails together with a host.
+fn alert_of_place(view: View<'_>, server: &Member, wanted: &mut Wanted) {
+    let has_address = |vm: &&crate::vm::Vm| {
+        let report = vm.authority.active.and_then(|host| view.reports.last(vm.id, host));
+        let runs = vm.authority.power != Power::Off;
+        match report {
+            Some((_, report)) => runs && report.addresses.contains(&server.peer.ip()),
+            None => runs && view.state.vm_of_quorum_server(server.id) == Some(vm.id),
+        }
+    };
+    if let Some(vm) = view.state.vms.values().find(has_address) {
+        let kind = AlertKind::QuorumServerInPool { server: server.id, vm: vm.id, vm_name: vm.name.clone() };
+        wanted.add(&server.name, kind);
     }
 }
 
