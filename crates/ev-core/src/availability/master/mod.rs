@@ -12,12 +12,15 @@
 //! Where the other host holds the guest's memory (level 3) the second point falls away, and the guest goes on there at once:
 //! nothing leaves the old active host without the other one's confirmation, whatever lease it has.
 //!
-//! `hosts` says who is alive, `steady` when that is known sooner, `guests` what becomes of each guest, `moves` when one continues on another host because somebody wants it, `reboots`
-//! when one that restarted itself starts again, `refusals` what the pool state did not allow, `comparisons` whether its replicas are alike,
-//! `snapshots` which copies are complete, `deletions` when files that nobody uses are removed, `kept` what they cost meanwhile,
-//! `leaving` when a host that leaves service is no longer needed, `hardware` what VMs get at their next start, `storage` who
-//! runs out of room, `uplinks` who can't reach a network of VMs, `isolation` what pools of two hosts need to know, `voters` whose vote
-//! counts, `trials` which paths, ports and firewalls fail, `alerts` what else a person should know.
+//! Each part owns its state, and reads what this member has heard through a `view::View`:
+//!
+//! | parts | job |
+//! |---|---|
+//! | `hosts`, `steady`, `reports`, `findings` | who is alive, and what hosts and Availability Managers have said |
+//! | `guests`, `placement`, `reboots`, `moves` | where and when a guest starts or continues |
+//! | `leases`, `proposals` | what this master has granted and proposed |
+//! | `deletions`, `room`, `snapshots`, `comparisons`, `hardware`, `leaving` | chores that can wait for the next tick |
+//! | `alerts` | what a person should know. It reads the other parts, and none reads it |
 
 mod alerts;
 mod comparisons;
@@ -95,12 +98,6 @@ pub struct Renewed {
 /// The engine. One task owns it.
 #[derive(Debug)]
 pub struct Master {
-    /// Since when hosts that were never heard are awaited.
-    awaited: BTreeMap<HostId, Instant>,
-    /// Since when each alert waits that is not raised yet, by its key.
-    held_back: BTreeMap<String, Instant>,
-    /// Since when a guest at level 3 has run without a host that could go on from its memory.
-    without_memory_since: BTreeMap<VmId, Instant>,
     seen: Observations,
     leases: leases::Leases,
     proposals: proposals::Proposals,
@@ -110,16 +107,13 @@ pub struct Master {
     room: room::Room,
     copies: snapshots::Copies,
     leaving: leaving::Leaving,
-    voters: alerts::Voters,
+    alerts: alerts::Alerts,
 }
 
 impl Master {
     #[must_use]
     pub fn new(me: HostId) -> Self {
         Self {
-            awaited: BTreeMap::new(),
-            held_back: BTreeMap::new(),
-            without_memory_since: BTreeMap::new(),
             seen: Observations::new(me),
             leases: leases::Leases::default(),
             proposals: proposals::Proposals::default(),
@@ -129,7 +123,7 @@ impl Master {
             room: room::Room::default(),
             copies: snapshots::Copies::default(),
             leaving: leaving::Leaving::default(),
-            voters: alerts::Voters::default(),
+            alerts: alerts::Alerts::default(),
         }
     }
 
@@ -190,12 +184,12 @@ impl Master {
 
     /// Which voters gave no answer when they were last asked.
     pub fn voters_asked(&mut self, now: Instant, silent: &BTreeSet<MemberId>) {
-        self.voters.asked(now, silent);
+        self.alerts.voters.asked(now, silent);
     }
 
     /// How the members have answered just now. The pool master is among them, and silent ones are not.
     pub fn members_answered(&mut self, now: Instant, answers: BTreeMap<MemberId, Answered>) {
-        self.voters.answered(now, answers);
+        self.alerts.voters.answered(now, answers);
     }
 
     /// An AM reported. Returns the lease to grant. The caller must have confirmed, *after* the report came in, that this member
@@ -254,9 +248,7 @@ impl Master {
             self.leaving.settle(view, unix_ms, out);
             comparisons::settle(view, unix_ms, out);
             self.copies.settle(view, unix_ms, out);
-            self.note_lacking_memory(now, state);
-            self.note_newcomers(now, state);
-            self.settle_alerts(now, unix_ms, state, out);
+            self.alerts.settle(view, unix_ms, (&self.guests, &self.proposals), out);
         }
     }
 
