@@ -1,9 +1,13 @@
-//! Says what would become of each VM if something failed now. `ev-sim` makes the failures happen and compares.
+//! Says what would become of each VM if something failed now.
+//!
+//! It works out which members would be left, and asks the pool master's own rules (`Placement`) what they do then. `ev-sim` makes the
+//! failures happen and compares.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::authority::Power;
 use crate::availability::master::Path;
+use crate::availability::master::placement::{Placement, Takeover};
 use crate::ids::{HostId, MemberId, NetworkId, VmId};
 use crate::pool::{AlertKind, MemberKind, PoolState};
 use crate::troubles::PathFault;
@@ -232,13 +236,25 @@ impl<'a> After<'a> {
         if needs_no_vote {
             return without_vote();
         }
-        if let Some(holder) = vm.authority.memory.filter(left).filter(|_| vm.sends_memory()) {
-            return (Fate::Continues, format!("{} holds its memory", self.name(holder)), Some(self.repaired()));
-        }
-        let can_start = |host: &&HostId| left(host) && vm.authority.holds_all_good(**host);
-        match vm.hosts.iter().find(can_start).filter(|_| vm.level != Level::Unprotected) {
-            Some(other) => (Fate::Restarts, format!("{} has its disks", self.name(*other)), Some(self.repaired())),
-            None => {
+        let decision = match vm.authority.active.filter(|_| vm.authority.power != Power::Off) {
+            Some(active) => self.takeover(vm, active),
+            None => self.host_for_start(vm).map_or(Takeover::Wait, Takeover::Restart),
+        };
+        match decision {
+            Takeover::Continue(host) => {
+                (Fate::Continues, format!("{} holds its memory", self.name(host)), Some(self.repaired()))
+            }
+            Takeover::Restart(host) => {
+                (Fate::Restarts, format!("{} has its disks", self.name(host)), Some(self.repaired()))
+            }
+            Takeover::End => (Fate::Stops, "it was asked to shut down, so it stays off".to_owned(), None),
+            Takeover::Wait => {
+                let has_disks = |host: &&HostId| left(host) && vm.authority.holds_all_good(**host);
+                let spared =
+                    vm.hosts.iter().filter(has_disks).find_map(|host| Some((*host, now.state.stage_of(*host)?)));
+                if let Some((host, stage)) = spared {
+                    return (Fate::Stops, format!("{} {stage}", self.name(host)), Some(self.repaired()));
+                }
                 let until = self.holders_back(vm).unwrap_or_else(|| self.repaired());
                 (Fate::Stops, "no other host has the newest state of its disks".to_owned(), Some(until))
             }
@@ -273,6 +289,25 @@ impl<'a> After<'a> {
             Some(other) => (Fate::Continues, format!("{} serves its disks", self.name(*other)), until),
             None => (Fate::Stops, "no other host has the newest state of its disks".to_owned(), until),
         }
+    }
+}
+
+impl Placement for After<'_> {
+    fn state(&self) -> &PoolState {
+        self.now.state
+    }
+
+    fn is_alive(&self, host: HostId) -> bool {
+        self.group.contains(&host)
+    }
+
+    fn is_heard(&self, host: HostId) -> bool {
+        self.is_alive(host)
+    }
+
+    /// Within a moment the record says so.
+    fn has_failed_disk(&self, _: VmId, _: HostId) -> bool {
+        false
     }
 }
 
@@ -387,6 +422,13 @@ mod tests {
         state.start(1, H1, true);
         state.must(state.change(1, AuthorityChange::ReplicaLost { disk: disk_id(1, 0), host: H1 }));
         assert_eq!(fate(&state, &everybody, Failure::Host(H2)), (Fate::Stops, true), "h2 alone has its disks");
+    }
+
+    #[test]
+    fn a_guest_that_the_pool_master_would_leave_off_is_said_to_stop() {
+        let mut state = memory_held();
+        state.wish(1, Desired::ForceOff);
+        assert_eq!(fate(&state, &[H1, H2, QUORUM], Failure::Host(H1)), (Fate::Stops, true));
     }
 
     #[test]

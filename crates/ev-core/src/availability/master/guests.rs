@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::leases::Leases;
 use super::moves::{self, Moves};
+use super::placement::{Placement, Takeover};
 use super::proposals::Proposals;
 use super::reboots::Reboots;
 use super::view::View;
@@ -81,17 +82,12 @@ impl Guests {
         self.reboots.tell(view.state, out);
     }
 
-    /// A guest that is off and wished to run starts where it ran last, or at once on the other host if that one is away.
     fn start_of(&mut self, view: View<'_>, vm: &Vm) -> Option<AuthorityChange> {
         let is_wanted = !vm.desired.is_off() && vm.reverting.is_none() && view.state.check_not_held(vm.id).is_ok();
         if !is_wanted || self.must_wait(view, vm) {
             return None;
         }
-        // At level 0 nothing ends the guest of a host that is cut off. So the host to which it moves does not start it in place of that one.
-        let others = vm.hosts.iter().copied().filter(|_| vm.moving.is_none() || vm.level != Level::Unprotected);
-        let mut hosts = vm.authority.active.into_iter().chain(others);
-        let host = hosts.find(|host| view.can_start_on(vm, *host))?;
-        Some(AuthorityChange::Start { host, clean: true })
+        Some(AuthorityChange::Start { host: view.host_for_start(vm)?, clean: true })
     }
 
     /// Whether a guest of a lower start order is still to come up: at the pool's start as after a host's death.
@@ -133,25 +129,18 @@ impl Guests {
     }
 
     fn takeover(&mut self, view: View<'_>, leases: &Leases, vm: &Vm, active: HostId) -> Option<AuthorityChange> {
-        // No lease counts while a standby holds the memory, and a guest that goes on waits for no other one.
-        if let Some(host) = view.can_go_on(vm) {
-            return Some(AuthorityChange::Continue { host });
-        }
-        if !leases.is_surely_over(view, vm) {
-            return None;
-        }
-        let wanted_off = vm.desired.is_off();
-        if vm.level == Level::Unprotected {
+        match view.takeover(vm, active) {
+            // No lease counts while a standby holds the memory, and a guest that goes on waits for no other one.
+            Takeover::Continue(host) => Some(AuthorityChange::Continue { host }),
+            _ if !leases.is_surely_over(view, vm) => None,
+            Takeover::Restart(host) => {
+                (!self.must_wait(view, vm)).then_some(AuthorityChange::Start { host, clean: false })
+            }
             // The guest has no lease that could run out. If it still runs, its host ends it when it hears of this record.
-            let gone = wanted_off && view.host_is_lost(active);
-            return gone.then_some(AuthorityChange::Ended { clean: false });
+            Takeover::End if vm.level == Level::Unprotected && !view.host_is_lost(active) => None,
+            Takeover::End => Some(AuthorityChange::Ended { clean: false }),
+            Takeover::Wait => None,
         }
-        if wanted_off {
-            return Some(AuthorityChange::Ended { clean: false });
-        }
-        let mut others = vm.hosts.iter().copied().filter(|host| *host != active);
-        let other = others.find(|host| view.can_start_on(vm, *host))?;
-        (!self.must_wait(view, vm)).then_some(AuthorityChange::Start { host: other, clean: false })
     }
 
     fn after_end(&mut self, view: View<'_>, vm: &Vm, ended: &Ended) -> Option<AuthorityChange> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::leases::longest_lease;
+use super::placement::Placement;
 use super::reports::REPORT_FRESH;
 use super::view::View;
 use crate::authority::Power;

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::placement::Placement;
 use super::view::View;
 use crate::authority::Power;
 use crate::ids::{HostId, VmId};

@@ -32,7 +32,7 @@ mod hosts;
 mod leases;
 mod leaving;
 mod moves;
-mod placement;
+pub(crate) mod placement;
 mod proposals;
 mod reboots;
 mod reports;

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::placement::Placement;
 use super::proposals::PROPOSAL_REPEAT;
 use super::view::View;
 use crate::authority::{AuthorityChange, Power};

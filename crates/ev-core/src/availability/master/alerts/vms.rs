@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::Wanted;
 use crate::authority::Power;
 use crate::availability::master::guests::Guests;
+use crate::availability::master::placement::Placement;
 use crate::availability::master::proposals::Proposals;
 use crate::availability::master::view::View;
 use crate::features::FeatureLevel;
