@@ -49,6 +49,7 @@ fn what_is_forecast_comes_true() {
             "too little is tried: {sum:?}"
         );
         assert!(sum.networks > schedules / 5, "too few networks fail: {sum:?}");
+        assert!(sum.saved_from_shutdown > 0, "no guest that ignores a shutdown was taken over: {sum:?}");
     }
 }
 

@@ -34,18 +34,18 @@ use crate::features::FeatureLevel;
 use crate::ids::{DiskId, HostId};
 use crate::vm::{Level, Vm};
 
-/// The record after `change`, or why it may not be changed so.
-pub(super) fn changed(vm: &Vm, change: &AuthorityChange) -> Result<Authority, Refusal> {
+/// The record after `change`, or why it may not be changed so. `wants_takeover`: see [`super::PoolState::wants_takeover`].
+pub(super) fn changed(vm: &Vm, change: &AuthorityChange, wants_takeover: bool) -> Result<Authority, Refusal> {
     let mut record = vm.authority.clone();
     match *change {
         AuthorityChange::ReplicaLost { disk, host } => lose(&mut record, disk, host)?,
         AuthorityChange::MemoryHeld { host } => hold_memory(vm, &mut record, host)?,
         AuthorityChange::StandbyLost { host } => lose_standby(&mut record, host)?,
-        AuthorityChange::Continue { host } => go_on(vm, &mut record, host)?,
+        AuthorityChange::Continue { host } => go_on(&mut record, host, wants_takeover)?,
         // The move was cancelled.
         AuthorityChange::HandOver { .. } if vm.moving.is_none() => return Err(Refusal::NotDesired),
         AuthorityChange::HandOver { host } => {
-            go_on(vm, &mut record, host)?;
+            go_on(&mut record, host, !vm.desired.is_off())?;
             record.good.clone_from(&vm.authority.good);
         }
         AuthorityChange::MemoryReleased => (record.memory, record.closing) = (None, false),
@@ -55,7 +55,10 @@ pub(super) fn changed(vm: &Vm, change: &AuthorityChange) -> Result<Authority, Re
             }
             record.good.get_mut(&disk).ok_or(Refusal::NoSuchDisk)?.insert(host);
         }
-        AuthorityChange::Start { host, clean } => start(vm, &mut record, host, clean)?,
+        AuthorityChange::Start { host, clean } => {
+            let is_wanted = !vm.desired.is_off() || (wants_takeover && record.active != Some(host));
+            start(vm, &mut record, (host, clean), is_wanted)?;
+        }
         AuthorityChange::Ended { clean } => end(&mut record, clean)?,
         AuthorityChange::Revert { host } => revert(vm, &mut record, host)?,
     }
@@ -124,11 +127,11 @@ fn lose_standby(record: &mut Authority, host: HostId) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn go_on(vm: &Vm, record: &mut Authority, host: HostId) -> Result<(), Refusal> {
+fn go_on(record: &mut Authority, host: HostId, is_wanted: bool) -> Result<(), Refusal> {
     if record.memory != Some(host) {
         return Err(Refusal::MemoryNotHeld);
     }
-    if vm.desired.is_off() {
+    if !is_wanted {
         return Err(Refusal::NotDesired);
     }
     keep_only(record, host);
@@ -139,14 +142,14 @@ fn go_on(vm: &Vm, record: &mut Authority, host: HostId) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn start(vm: &Vm, record: &mut Authority, host: HostId, clean: bool) -> Result<(), Refusal> {
+fn start(vm: &Vm, record: &mut Authority, (host, clean): (HostId, bool), is_wanted: bool) -> Result<(), Refusal> {
     if !vm.hosts.contains(&host) {
         return Err(Refusal::NotAHostOfTheVm);
     }
     if !record.holds_all_good(host) {
         return Err(Refusal::ReplicaNotGood);
     }
-    if vm.desired.is_off() {
+    if !is_wanted {
         return Err(Refusal::NotDesired);
     }
     let was_clean = clean && record.memory.is_none() && (record.clean || record.power != Power::Off);
@@ -215,7 +218,7 @@ pub(super) fn without_replicas_on(vm: &Vm, host: HostId) -> Option<Authority> {
     let mut record = vm.authority.clone();
     let holder = record.memory.filter(|_| record.active == Some(host));
     match holder {
-        Some(holder) if go_on(vm, &mut record, holder).is_ok() => {
+        Some(holder) if go_on(&mut record, holder, !vm.desired.is_off()).is_ok() => {
             record.power = Power::On { since: record.generation.next() };
         }
         Some(holder) => {

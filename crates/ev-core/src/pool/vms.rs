@@ -29,10 +29,12 @@ use super::authority;
 use super::command::Outcome;
 use super::events::event_kind::EventKind;
 use super::jobs::JobKind;
+use super::maintenance::Stage;
 use super::names::check_name;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
+use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, VmId};
 use crate::vm::{
     Boot, DISKS_MAX, Desired, DiskConfig, FIRMWARE_DISK_PLACE, Firmware, KeptReplicas, LeftBy, Level, NICS_MAX,
@@ -303,15 +305,19 @@ impl PoolState {
         }
         let fills_snapshot = self.check_snapshots_saved(id).is_err();
         let at = Applied { unix_ms, features: self.features_at(unix_ms) };
+        let is_wanted = self.vms.get(&id).is_some_and(|vm| self.wants_takeover(vm));
         let vm = self.vms.get_mut(&id).ok_or(Refusal::NoSuchVm)?;
         if vm.authority.generation != seen {
             return Err(Refusal::Superseded(vm.authority.clone()));
         }
         check_not_reverting(vm)?;
-        vm.authority = authority::changed(vm, change)?;
+        vm.authority = authority::changed(vm, change, is_wanted)?;
         match change {
             AuthorityChange::Start { .. } => {
-                vm.desired = Desired::Running;
+                // A guest that was taken over is asked to shut down again.
+                if vm.desired != Desired::Shutdown {
+                    vm.desired = Desired::Running;
+                }
                 for disk in hardware::at_start(vm, at, fills_snapshot) {
                     self.compared.remove(&disk);
                 }
@@ -331,6 +337,22 @@ impl PoolState {
             | AuthorityChange::ReplicaGood { .. } => {}
         }
         Ok(Outcome::Authority(vm.authority.clone()))
+    }
+
+    /// Whether another host should run the guest if its own one fails. A guest can ignore a shutdown and keep serving, so that
+    /// request ends no protection. The exception is a shutdown for a host that leaves service, perhaps because the power fails.
+    #[must_use]
+    pub fn wants_takeover(&self, vm: &Vm) -> bool {
+        match vm.desired {
+            Desired::Running | Desired::Reboot | Desired::ForceReboot => true,
+            Desired::Shutdown => {
+                let is_leaving = |host: &HostId| self.stage_of(*host) == Some(Stage::Leaving);
+                self.features >= FeatureLevel::PROTECTED_SHUTDOWNS
+                    && vm.authority.power != Power::Off
+                    && !vm.hosts.iter().any(is_leaving)
+            }
+            Desired::ForceOff => false,
+        }
     }
 }
 

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use ev_core::authority::{Origin, Power};
 use ev_core::availability::master::Path;
+use ev_core::features::FeatureLevel;
 use ev_core::forecast::{After, Failure, Fate, Now, failures};
 use ev_core::ids::MemberId;
-use ev_core::pool::MemberKind;
+use ev_core::pool::{Command, MemberKind, Outcome, Stamped};
+use ev_core::vm::Desired;
 
 use super::host::Life;
 use super::run::{UNSEEN_MS, revive, step};
@@ -35,6 +37,8 @@ pub struct Forecasts {
     pub stops: u64,
     /// Those of them that were about a network.
     pub networks: u64,
+    /// Guests that had ignored a shutdown, and run on another host now.
+    pub saved_from_shutdown: u64,
 }
 
 impl Forecasts {
@@ -43,6 +47,7 @@ impl Forecasts {
         self.restarts += other.restarts;
         self.stops += other.stops;
         self.networks += other.networks;
+        self.saved_from_shutdown += other.saved_from_shutdown;
     }
 }
 
@@ -72,6 +77,9 @@ pub fn forecast(seed: u64) -> Forecasts {
         let since_ms = world.rng.within(0..SETTLED_MS / 2);
         pass(&mut world, since_ms);
     }
+    if has_settled && fate(&world, start_of(&world)) == Fate::Continues && world.rng.per_mille(400) {
+        ignore_shutdown(&mut world);
+    }
     // Without a pool master there is no forecast.
     let is_master = |index: &usize| world.hosts[*index].life == Life::Up && world.reaches_majority(*index);
     let Some(master) = world.leader.filter(is_master) else { return Forecasts::default() };
@@ -95,7 +103,19 @@ pub fn forecast(seed: u64) -> Forecasts {
         restarts: u64::from(is == Fate::Restarts),
         stops: u64::from(is == Fate::Stops),
         networks: u64::from(is_of_network(chosen)),
+        saved_from_shutdown: u64::from(world.ignores_shutdown && is != Fate::Stops && start_of(&world) != start),
     }
+}
+
+/// In some runs the pool still has a member of the release before, and leaves such a guest off.
+fn ignore_shutdown(world: &mut World) {
+    if world.rng.per_mille(700) {
+        world.state.features = FeatureLevel::SUPPORTED;
+    }
+    world.ignores_shutdown = true;
+    let command = Command::VmDesire { id: world.vm().id, desired: Desired::Shutdown };
+    assert_eq!(world.state.apply(Stamped { unix_ms: 0, by: None, command }), Outcome::Done);
+    pass(world, SETTLED_MS / 4);
 }
 
 fn is_of_network(failure: Failure) -> bool {

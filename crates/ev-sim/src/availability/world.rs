@@ -110,6 +110,8 @@ pub(super) struct World {
     pub(super) summary: Summary,
     /// Faults are over: messages are no longer lost or late.
     pub(super) calm: bool,
+    /// The guest keeps running when it is asked to power down.
+    pub(super) ignores_shutdown: bool,
 }
 
 impl World {
@@ -143,6 +145,7 @@ impl World {
             link: Link::default(),
             summary: Summary::default(),
             calm: false,
+            ignores_shutdown: false,
         };
         for index in 0..2 {
             world.start_am(index);
@@ -331,6 +334,7 @@ impl World {
                     self.hosts[index].qemu = None;
                     self.send(InFlight::Done { on: index, event: Event::Ended { cause, clean: false } });
                 }
+                Action::PowerDown if self.ignores_shutdown => {}
                 Action::PowerDown => {
                     self.hosts[index].qemu = None;
                     let event = Event::Ended { cause: EndCause::GuestShutdown, clean: true };

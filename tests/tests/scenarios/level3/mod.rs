@@ -45,6 +45,22 @@ fn a_host_dies_and_a_guest_with_four_processors_does_not_notice() {
     either_host_dies((system, stream));
 }
 
+#[test]
+fn a_guest_that_has_ignored_a_shutdown_continues_as_forecast() {
+    let lab = TestLab::up(2, 1);
+    let ((system, stream), pool) = (System::tiny(&lab), ev_tests::Pool::of(&lab));
+    let boot_id = system.boot_id();
+    pool.ok("h1", &["vm-shutdown", "tiny"]);
+    let forecast = pool.json::<ev_api::pool::PoolView>("h2", &["pool-show"]).forecast;
+    assert!(forecast.iter().flat_map(|one| &one.vms).all(|vm| vm.fate == ev_api::forecast::Fate::Continues));
+    lab.kill("h1").unwrap();
+    system.wait("h2", "the takeover", |view| view.active.as_deref() == Some("h2"));
+    system.goes_on(&stream);
+    assert_eq!(system.boot_id(), boot_id, "the guest ran on");
+    pool.ok("h2", &["vm-start", "tiny", "--wait"]);
+    system.unnoticed(stream, &["h1", "h2"]);
+}
+
 fn either_host_dies((system, stream): (System<'_>, Stream)) {
     let boot_id = system.boot_id();
     let seen = stream.memory();

@@ -60,7 +60,7 @@ impl Moves {
         let is_old = |moving: &Moving| !moving.hands_over || vm.hosts.iter().any(|host| cannot_close(view, vm, *host));
         let to = vm.moving.filter(|moving| moving.way == MoveWay::Memory && is_old(moving))?.to;
         let ready_since = self.0.get(&vm.id)?.ready_since?;
-        let is_ready = view.can_go_on(vm) == Some(to) && view.now.since(ready_since) >= READY;
+        let is_ready = !vm.desired.is_off() && view.can_go_on(vm) == Some(to) && view.now.since(ready_since) >= READY;
         (is_ready && view.runs(vm)).then_some(AuthorityChange::Continue { host: to })
     }
 

@@ -33,7 +33,7 @@ pub trait Placement {
         if let Some(host) = self.can_go_on(vm) {
             return Takeover::Continue(host);
         }
-        let may_restart = vm.level != Level::Unprotected && !vm.desired.is_off();
+        let may_restart = vm.level != Level::Unprotected && self.state().wants_takeover(vm);
         let mut others = vm.hosts.iter().copied().filter(|host| may_restart && *host != dead);
         match others.find(|host| self.can_start_on(vm, *host)) {
             Some(host) => Takeover::Restart(host),
@@ -81,8 +81,7 @@ pub trait Placement {
 
     /// The host that can go on from the guest's memory now.
     fn can_go_on(&self, vm: &Vm) -> Option<HostId> {
-        let wished = !vm.desired.is_off();
-        vm.authority.memory.filter(|host| wished && self.is_alive(*host))
+        vm.authority.memory.filter(|host| self.state().wants_takeover(vm) && self.is_alive(*host))
     }
 
     /// The host on which a guest that has ended starts again: the one to which it moves in this way, or the same one if its disks are up to date,

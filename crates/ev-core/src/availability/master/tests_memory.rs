@@ -1,10 +1,11 @@
 //! Level 3: guests that go on from memory.
 
 use super::tests::{Bench, TAKEOVER, at, report, since};
+use super::tests_maintenance::leaves;
 use super::*;
 use crate::authority::AuthorityChange;
 use crate::authority::Power;
-use crate::pool::fixtures::{H1, H2, disk_id, memory_held, place, protect, vm_id};
+use crate::pool::fixtures::{H1, H2, disk_id, memory_held, place, protect, upgraded, vm_id};
 use crate::report::{EndCause, GuestState, Level3Report, Level3State};
 use crate::vm::Desired;
 use crate::vm::Level;
@@ -162,6 +163,34 @@ fn an_end_that_was_meant_is_no_reason_to_go_on() {
     bench.state.wish(1, Desired::Shutdown);
     bench.reporting = vec![crashed(&bench)];
     assert_eq!(bench.pass(60_000), [(1, AuthorityChange::Ended { clean: false })]);
+}
+
+#[test]
+fn a_guest_that_ignores_a_shutdown_is_taken_over_and_is_still_asked_to_shut_down() {
+    for (mut bench, change) in
+        [(held(), CONTINUE), (Bench::running(), AuthorityChange::Start { host: H2, clean: false })]
+    {
+        bench.state = upgraded(bench.state);
+        bench.state.wish(1, Desired::Shutdown);
+        bench.host_1_dies();
+        assert_eq!(bench.pass(60_000), [(1, change.clone())]);
+        bench.commit((1, change));
+        assert_eq!((bench.state.record(1).active, bench.state.vm(1).desired), (Some(H2), Desired::Shutdown));
+    }
+}
+
+#[test]
+fn a_guest_that_is_forced_off_or_shuts_down_for_its_host_is_not_taken_over() {
+    for desired in [Desired::ForceOff, Desired::Shutdown] {
+        let mut bench = held();
+        bench.state = upgraded(bench.state);
+        if desired == Desired::Shutdown {
+            leaves(&mut bench.state, H1, crate::pool::Purpose::Maintenance);
+        }
+        bench.state.wish(1, desired);
+        bench.host_1_dies();
+        assert_eq!(bench.pass(60_000), [(1, AuthorityChange::Ended { clean: false })]);
+    }
 }
 
 #[test]

@@ -110,7 +110,7 @@ impl PoolState {
             return Err(Refusal::Superseded(vm.authority.clone()));
         }
         let loses_writes = !vm.authority.holds_all_good(host);
-        vm.authority = authority::changed(vm, &AuthorityChange::Revert { host })?;
+        vm.authority = authority::changed(vm, &AuthorityChange::Revert { host }, false)?;
         vm.reverting = None;
         let (vm, name) = (vm.id, vm.name.clone());
         let kind = if loses_writes {
