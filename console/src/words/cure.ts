@@ -88,6 +88,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
       return { name: "See what happened", address: pageOf("vms", object, "events") };
     case "machine-type-old":
     case "vm-stuck":
+    case "shutdown-ignored":
     case "memory-not-held":
     case "vm-trouble":
     case "drive-unusable":

@@ -177,6 +177,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     186 ScheduleIdle "A schedule makes no backups."
     187 SecretKnown "Somebody outside of the pool knows one of its secrets."
     188 DriveUnusable "A file or drive that a person has named as a disk can't be used."
+    189 ShutdownIgnored "A guest was asked to shut down, and still runs."
 }
 
 /// The number of the notification that tells of an event.

@@ -5,6 +5,7 @@ mod differences;
 mod isolation;
 mod kept;
 mod members;
+mod shutdowns;
 mod storage;
 mod trials;
 mod uplinks;
@@ -53,6 +54,7 @@ pub(super) struct Alerts {
     pub(super) voters: Voters,
     members: members::Members,
     vms: vms::Vms,
+    shutdowns: shutdowns::Shutdowns,
     /// Since when each alert waits that is not raised yet, by its key.
     held_back: BTreeMap<String, Instant>,
 }
@@ -79,6 +81,7 @@ impl Alerts {
         members::add_troubles(view, &mut wanted);
         members::add_processors(state, &mut wanted);
         self.vms.add(view, guests, proposals, &mut wanted);
+        self.shutdowns.add(view, &mut wanted);
         kept::add_put_aside(view, &mut wanted);
         kept::add_missing_storages(view, &mut wanted);
         storage::add(view, &mut wanted);

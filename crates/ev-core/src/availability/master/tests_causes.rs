@@ -14,6 +14,7 @@ use crate::pool::{Causes, Command, PoolState, Story};
 use crate::replica_place::{GivenReplica, ReplicaPlace};
 use crate::report::{AmReport, DiskReport, GuestState, ReplicaState};
 use crate::troubles::{Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
+use crate::vm::Desired;
 
 /// Two VMs at Level 2 run on h1. h2 is pool master, and all that it proposes is committed.
 struct Site {
@@ -276,6 +277,23 @@ fn a_drive_that_is_gone_is_the_one_alert_of_its_vm_and_is_named() {
     site.pass(15);
     let [alert] = &site.told()[..] else { panic!("{:?}", site.told()) };
     assert_eq!(alert.message, "disk 0 can't use its drive on h1: /dev/sdb is not there");
+}
+
+#[test]
+fn an_ignored_shutdown_is_an_alert_after_five_minutes_until_the_request_is_taken_back() {
+    let mut site = Site::new();
+    site.state.wish(1, Desired::Shutdown);
+    site.pass(299);
+    assert_eq!(site.told(), []);
+    site.pass(2);
+    let expected = [format!("{} has not shut down", site.name(1))];
+    assert_eq!(site.titles(), expected);
+    site.master.elected(at(site.now_ms));
+    site.pass(10);
+    assert_eq!(site.titles(), expected, "a new pool master keeps it");
+    site.state.wish(1, Desired::Running);
+    site.pass(1);
+    assert_eq!(site.told(), []);
 }
 
 #[test]

@@ -93,6 +93,7 @@ impl AlertKind {
             Self::ScheduleFailed { .. } => "remove the cause that the message names. The pool tries again".into(),
             Self::ScheduleLate { .. } => "look for a slow job (ev job-list), and check the hosts' clocks".into(),
             Self::MachineTypeOld { .. } => format!("run ev vm-set {object} --machine newest, then restart the VM"),
+            Self::ShutdownIgnored { .. } => shutdown_action(object),
             Self::VmStuck { .. } => STUCK_ACTION.into(),
             Self::HostsLeftBehind { left, .. } => left.action().into(),
             Self::DisksOutOfReach { .. } => REACH_ACTION.into(),
@@ -192,6 +193,10 @@ fn trouble_action(about: About, host: &str, vm: &str) -> String {
         About::Nic => format!("check the networks of {host} (ev network-list)"),
         About::Other => format!("do on {host} what the message says"),
     }
+}
+
+fn shutdown_action(vm: &str) -> String {
+    format!("look at its screen. To take the request back: ev vm-start {vm}. To cut its power: ev vm-force-off {vm}")
 }
 
 fn away_action(host: &str) -> String {

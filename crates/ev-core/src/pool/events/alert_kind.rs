@@ -192,6 +192,8 @@ pub enum AlertKind {
 
     #[display("the VM ended {times} times in a row: {why}")]
     VmFailing { vm: VmId, times: u32, why: String },
+    #[display("the guest was asked to shut down more than five minutes ago, and still runs")]
+    ShutdownIgnored { vm: VmId },
     #[display("the pool master cannot {tried}: {why}")]
     VmStuck { vm: VmId, tried: String, why: String },
     #[display("QEMU {ends_with} and newer can't run its machine type {machine}")]
@@ -379,6 +381,7 @@ impl AlertKind {
             Self::StorageLow { host, storage, .. } => format!("storage-low/{host}{}", part_of_key(storage.as_deref())),
             Self::DisksPutAside { host, folder, .. } => format!("put-aside/{host}/{folder}"),
             Self::UplinkDown { host, network, .. } => format!("uplink-down/{host}/{network}"),
+            Self::ShutdownIgnored { vm } => format!("shutdown-ignored/{vm}"),
             Self::VmFailing { vm, .. } => format!("vm-failing/{vm}"),
             Self::ScheduleFailed { schedule, vm, .. } => run_key("failed", schedule, *vm),
             Self::ScheduleLate { schedule, vm, .. } => run_key("late", schedule, *vm),

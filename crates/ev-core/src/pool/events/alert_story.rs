@@ -90,6 +90,7 @@ impl AlertKind {
             Self::BackupsUnchecked { .. } => "can't check its backups",
             Self::BackupsNotDeleted { .. } => "can't delete its expired backups",
             of_guard!() => self.guard_words().predicate,
+            Self::ShutdownIgnored { .. } => "has not shut down",
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",
             Self::DisksOutOfReach { .. } => "can't run",
