@@ -246,6 +246,7 @@ fn is_only_of_sending(obstacle: &Obstacle, to: &Member) -> bool {
         | Obstacle::LinkTooSlow { .. } => true,
         Obstacle::NoMemoryFree { host, .. } => *host != to.name,
         Obstacle::NoMemory { .. }
+        | Obstacle::TooLarge { .. }
         | Obstacle::PartnerDown(_)
         | Obstacle::PartnerIsHome(_)
         | Obstacle::NoRoom { .. }

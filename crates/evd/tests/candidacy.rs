@@ -136,13 +136,16 @@ async fn a_host_without_the_tracking_library_and_one_with_too_little_memory_are_
     a.create_pool().await;
     b.join(&a.token().await).await.unwrap();
     let client = a.local();
-    let tiny = VmCreate { memory_mib: 8 << 20, ..tiny("db01") };
-    client.ask(CreateVm { new: tiny.clone() }).await.unwrap();
+    let create = async |memory_mib| client.ask(CreateVm { new: VmCreate { memory_mib, ..tiny("db01") } }).await;
+    let refused = format!("{:?}", create(2 << 20).await.unwrap_err());
+    assert!(refused.contains("host1 has") && refused.contains("the VM needs 2097152 MiB"), "{refused}");
+    let all_mib: u32 = refused.split("give at most ").nth(1).unwrap().split(' ').next().unwrap().parse().unwrap();
+    create(all_mib).await.unwrap();
 
     let view = at_level_3(&client, |view| has_reason(view, &["host2", "MiB of free memory"])).await;
     assert!(has_reason(&view, &["host2 can't track", "libev_ramtrack.so", "install Evenkeel again"]), "{view:?}");
-    assert!(has_reason(&view, &["host2 has", "its VMs need 8388608 MiB"]), "{view:?}");
-    assert!(has_reason(&view, &["host1 has", "needs 9227468 MiB"]), "the guest and a tenth more: {view:?}");
+    let needed = format!("needs {} MiB", u64::from(all_mib) + ev_core::checkpoint::checkpoints_mib(all_mib.into()));
+    assert!(has_reason(&view, &["host1 has", &needed]), "the guest and its checkpoints: {view:?}");
     eventually("nothing of it is asked below", async || {
         let levels: Vec<CandidacyView> = client.ask(ShowCandidacy { vm: "db01".to_owned() }).await.ok()?;
         levels.iter().all(|level| level.level == 3 || level.candidate).then_some(())

@@ -74,6 +74,8 @@ pub enum Obstacle {
         "{host} has {memory_mib} MiB of memory. With this VM, its VMs need {needed_mib} MiB there at all times: move VMs to another host, or add memory"
     )]
     NoMemory { host: String, memory_mib: u64, needed_mib: u64 },
+    #[error("{host} has {memory_mib} MiB of memory{}, and the VM needs {needed_mib} MiB", left_text(*memory_mib, *left_mib))]
+    TooLarge { host: String, memory_mib: u64, left_mib: u64, needed_mib: u64 },
     #[error(
         "{host} has {available_mib} MiB of free memory, and {purpose} needs {needed_mib} MiB there: end programs or VMs on it, or add memory"
     )]
@@ -182,6 +184,8 @@ pub fn obstacles(question: &Question<'_>, state: &PoolState) -> Vec<Obstacle> {
     }
     if level == Level::System {
         found.extend(room_obstacles(question, home, state));
+    } else if let Some(memory_mib) = question.partner_memory_mib {
+        found.extend(check_size(vm.size_of_next_start().memory_mib, &partner.name, memory_mib, memory_mib).err());
     }
     for nic in vm.config.nics.iter().filter(|nic| !state.networks.contains_key(&nic.network)) {
         found.push(Obstacle::NetworkMissing { network: nic.network.to_string() });
@@ -190,6 +194,23 @@ pub fn obstacles(question: &Question<'_>, state: &PoolState) -> Vec<Obstacle> {
         found.push(Obstacle::NoGoodReplica);
     }
     found
+}
+
+/// Whether a guest fits on a host that has `memory_mib`, of which other VMs leave it `left_mib`. Creation, change, candidacy and
+/// forecast ask this.
+///
+/// # Errors
+/// It is too large.
+pub fn check_size(guest_mib: u32, host: &str, memory_mib: u64, left_mib: u64) -> Result<(), Obstacle> {
+    let needed_mib = u64::from(guest_mib);
+    if needed_mib <= left_mib {
+        return Ok(());
+    }
+    Err(Obstacle::TooLarge { host: host.to_owned(), memory_mib, left_mib, needed_mib })
+}
+
+fn left_text(memory_mib: u64, left_mib: u64) -> String {
+    if left_mib < memory_mib { format!(", its other VMs leave {left_mib} MiB of it") } else { String::new() }
 }
 
 /// The host that the VM lives on now.
@@ -201,7 +222,7 @@ fn home_of(vm: &Vm) -> Option<HostId> {
 }
 
 /// A guest that continues on the partner keeps its model. One that restarts there has the model of its next start.
-fn model_obstacle(vm: &Vm, level: Level, partner: &Member) -> Option<Obstacle> {
+pub(crate) fn model_obstacle(vm: &Vm, level: Level, partner: &Member) -> Option<Obstacle> {
     let model = if level == Level::System { vm.config.cpu_model.as_str() } else { vm.cpu_model_of_next_start() };
     let missing = match partner.cpu.offer.as_ref().filter(|_| !is_immovable(model))?.lacks(model) {
         Some(missing) => named(missing.iter().map(String::as_str).collect())?,

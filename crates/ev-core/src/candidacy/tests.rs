@@ -169,6 +169,15 @@ fn the_memory_of_all_that_is_or_may_be_there_must_fit() {
 }
 
 #[test]
+fn no_level_protects_a_vm_with_a_host_that_is_smaller_than_the_vm() {
+    let state = protected();
+    for level in [Level::Restart, Level::Component, Level::System] {
+        let small = Question { partner_memory_mib: Some(63), ..question(&state, level, &state.members[&H2]) };
+        assert!(obstacles(&small, &state).iter().any(|why| why.to_string().contains("h2 has 63 MiB")), "{level:?}");
+    }
+}
+
+#[test]
 fn level_2_asks_for_none_of_it() {
     let mut state = protected();
     let partner = host(&mut state, H2);

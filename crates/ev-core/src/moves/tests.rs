@@ -131,7 +131,7 @@ fn an_unprotected_vm_moves_to_the_host_with_the_fewest_vms_that_can_take_it() {
     pool.facts(H4).memory_mib = Some(63);
     assert_eq!(choice(&pool), Some(Ok(H2)));
     pool.online.remove(&H2);
-    let too_small = Obstacle::NoMemory { host: "h4".to_owned(), memory_mib: 63, needed_mib: 64 };
+    let too_small = Obstacle::TooLarge { host: "h4".to_owned(), memory_mib: 63, left_mib: 63, needed_mib: 64 };
     assert_eq!(choice(&pool), Some(Err(MoveObstacle::Unsuitable(too_small))), "h2 is down, so h4 is the best");
     pool.online.remove(&H4);
     pool.online.insert(H2);

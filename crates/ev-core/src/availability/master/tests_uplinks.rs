@@ -34,3 +34,17 @@ fn a_failed_uplink_is_an_error_and_a_warning_while_another_host_carries_its_fram
     next.host_uplinks(H2, vec![works]);
     assert!(alerts(&mut next, &mut state, PREFIX).is_empty());
 }
+
+#[test]
+fn a_dead_host_carries_no_frames() {
+    let (mut state, mut master) = (protected(), Master::new(H2));
+    master.elected(at(0));
+    let (interface, trouble) = ("eno2".to_owned(), Some("there is no eno2".to_owned()));
+    master
+        .host_uplinks(H2, vec![UplinkReport { network: NETWORK, interface, works: false, through: Some(H1), trouble }]);
+    let mut out = Vec::new();
+    (0..40).for_each(|tick| master.tick(at(tick * 50), 0, &state, &mut out));
+    out.into_iter().for_each(|command| drop(state.run(command)));
+    let (_, alert) = state.alerts.iter().find(|(key, _)| key.starts_with(PREFIX)).unwrap();
+    assert_eq!(alert.severity, Severity::Error, "{alert:?}");
+}

@@ -304,12 +304,8 @@ fn check_room(member: &Member, state: &PoolState, vm: &Vm, size: Size, before: S
             return refuse(ErrorCode::Refused, message, format!("give at most {}", status.cpus));
         }
         let left_mib = memory_left_mib(vm, host.id, status.memory_mib, state);
-        if size.memory_mib > before.memory_mib && u64::from(size.memory_mib) > left_mib {
-            let message = format!(
-                "{name} has {} MiB of memory, and its other VMs leave {left_mib} MiB of it: {} MiB are too much",
-                status.memory_mib, size.memory_mib
-            );
-            return refuse(ErrorCode::Refused, message, format!("give at most {left_mib} MiB"));
+        if size.memory_mib > before.memory_mib {
+            new_vm::check_fits(size.memory_mib, name, status.memory_mib, left_mib)?;
         }
     }
     Ok(())

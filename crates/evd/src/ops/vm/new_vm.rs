@@ -51,6 +51,15 @@ pub fn check_size(vcpus: u16, memory_mib: u32) -> Result<(), ApiError> {
     Ok(())
 }
 
+/// See [`ev_core::candidacy::check_size`].
+///
+/// # Errors
+/// The host is too small.
+pub fn check_fits(guest_mib: u32, host: &str, memory_mib: u64, left_mib: u64) -> Result<(), ApiError> {
+    ev_core::candidacy::check_size(guest_mib, host, memory_mib, left_mib)
+        .or_else(|why| refuse(ErrorCode::Refused, why.to_string(), format!("give at most {left_mib} MiB")))
+}
+
 pub async fn config(
     call: &Call,
     state: &PoolState,

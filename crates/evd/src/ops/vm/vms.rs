@@ -14,6 +14,7 @@ use ev_core::vm::{Desired, FIRMWARE_DISK_PLACE, Level, Vm};
 use uuid::Uuid;
 
 use super::{firmware, labels, new_disks, new_vm};
+use crate::between_hosts::ShowStatus;
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
 use crate::ops::disks::own_disks::{self, Outdated};
@@ -83,6 +84,14 @@ pub async fn create(call: &Call, request: VmCreate) -> Result<CreatedVm, ApiErro
         Some(name) => resolve::host(&state, name)?.clone(),
         None => placement::home(member, &state)?.clone(),
     };
+    let status = match member.live.status_of(home.id) {
+        None if member.is_online(home.id) => crate::remote::ask(member, &home, ShowStatus {}).await.ok(),
+        known => known,
+    };
+    // Other VMs may be off when this one runs.
+    if let Some(status) = status {
+        new_vm::check_fits(request.memory_mib, &home.name, status.memory_mib, status.memory_mib)?;
+    }
     let id = VmId(Uuid::new_v4());
     let labels = if request.labels.is_empty() { BTreeSet::new() } else { labels::check(call, request.labels.clone())? };
     let config = new_vm::config(call, &state, &home, &request).await?;

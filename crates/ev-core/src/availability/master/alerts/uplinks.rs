@@ -20,7 +20,7 @@ pub(super) fn add(view: View<'_>, wanted: &mut Wanted) {
                 network: network.id,
                 name: network.name.clone(),
                 uplink: report.interface.clone(),
-                through: report.through.map(|other| state.member_name(other)),
+                through: report.through.filter(|other| view.is_alive(*other)).map(|other| state.member_name(other)),
                 why: report.trouble.clone().unwrap_or_default(),
             };
             wanted.add(&host.name, kind);
