@@ -58,7 +58,7 @@ export function weakness(vm: Vm): string {
   const state = vm.level === 3 ? vm.level3?.state : undefined;
   if (typeof state === "object" && "simplex" in state) return state.simplex;
   if (state && state !== "protected") return `${vm.standby ?? "its other host"} does not have its memory yet`;
-  return vm.troubles[0] ?? "";
+  return vm.troubles[0] ?? "the reason is unknown";
 }
 
 /** The CD that is in the drive of a VM that boots like this. */

@@ -3,6 +3,8 @@
 //! It works out which members would be left, and asks the pool master's own rules (`Placement`) what they do then. `ev-sim` makes the
 //! failures happen and compares.
 
+mod fitness;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::authority::Power;
@@ -109,6 +111,8 @@ pub struct After<'a> {
     failure: Failure,
     /// The members that work together then: a host that can be pool master, and all that it reaches.
     group: BTreeSet<MemberId>,
+    /// The memory of the hosts that have reported it.
+    memory_mib: BTreeMap<HostId, u64>,
 }
 
 impl<'a> After<'a> {
@@ -133,7 +137,13 @@ impl<'a> After<'a> {
             Some(left.iter().filter(|(member, paths)| is_reached(member, paths)).map(|(member, _)| *member).collect())
         });
         let group = groups.max_by_key(|group: &BTreeSet<_>| (now.votes_of(group), group.len()));
-        Self { now, failure, group: group.unwrap_or_default() }
+        Self { now, failure, group: group.unwrap_or_default(), memory_mib: BTreeMap::new() }
+    }
+
+    /// Lets the forecast know how much memory each host has.
+    #[must_use]
+    pub fn with_memory(self, memory_mib: BTreeMap<HostId, u64>) -> Self {
+        Self { memory_mib, ..self }
     }
 
     /// What the failure would do to a VM. `None`: the VM is off, and nobody wants it to run.
@@ -156,7 +166,14 @@ impl<'a> After<'a> {
                 (Fate::Continues, why.to_owned(), is_cut_off.then(|| self.repaired()))
             }
             Failure::Host(_) | Failure::QuorumServer(_) | Failure::Network(_) | Failure::Management(_) => {
-                self.without_members(vm)
+                let (verdict, host) = self.without_members(vm);
+                match host.and_then(|host| self.shortage(vm, host, verdict.0)) {
+                    Some(shortage) => {
+                        is_cut_off = matches!(shortage, fitness::Shortage::Network { .. });
+                        shortage.verdict()
+                    }
+                    None => verdict,
+                }
             }
         };
         let promised = match (self.failure, vm.level) {
@@ -212,7 +229,8 @@ impl<'a> After<'a> {
         holders.map(|names| format!("{names} is back"))
     }
 
-    fn without_members(&self, vm: &Vm) -> Verdict {
+    /// Also returns the host on which the guest runs then.
+    fn without_members(&self, vm: &Vm) -> (Verdict, Option<HostId>) {
         let now = self.now;
         let left = |member: &MemberId| self.group.contains(member);
         let needs_no_vote = vm.level == Level::Unprotected
@@ -220,45 +238,43 @@ impl<'a> After<'a> {
                 .authority
                 .active
                 .is_some_and(|host| now.online.contains(&host) && self.failure != Failure::Host(host));
-        if !self.can_decide() {
-            return if needs_no_vote { without_vote() } else { self.without_majority(now.votes_of(&self.group)) };
+        if !self.can_decide() && !needs_no_vote {
+            return (self.without_majority(now.votes_of(&self.group)), None);
         }
         let has_disks = vm
             .config
             .all_disks()
             .all(|(_, disk)| vm.authority.good.get(&disk.id).is_some_and(|good| good.iter().any(left)));
-        let active = vm.authority.active.filter(left);
-        if let Some(active) = active.filter(|_| vm.authority.power != Power::Off && has_disks) {
+        let running = vm.authority.active.filter(|_| vm.authority.power != Power::Off);
+        if let Some(active) = running.filter(|active| left(active) && has_disks && self.can_decide()) {
             let is_lost = |host: &HostId| now.online.contains(host) && !left(host);
             let until = vm.hosts.iter().any(is_lost).then(|| self.repaired());
-            return (Fate::Continues, format!("it runs on {}", self.name(active)), until);
+            return ((Fate::Continues, format!("it runs on {}", self.name(active)), until), Some(active));
         }
         if needs_no_vote {
-            return without_vote();
+            return ((Fate::Continues, "at level 0 it needs no vote".to_owned(), None), vm.authority.active);
         }
-        let decision = match vm.authority.active.filter(|_| vm.authority.power != Power::Off) {
+        let decision = match running {
             Some(active) => self.takeover(vm, active),
             None => self.host_for_start(vm).map_or(Takeover::Wait, Takeover::Restart),
         };
+        let on = |host, fate, has| ((fate, format!("{} {has}", self.name(host)), Some(self.repaired())), Some(host));
         match decision {
-            Takeover::Continue(host) => {
-                (Fate::Continues, format!("{} holds its memory", self.name(host)), Some(self.repaired()))
-            }
-            Takeover::Restart(host) => {
-                (Fate::Restarts, format!("{} has its disks", self.name(host)), Some(self.repaired()))
-            }
-            Takeover::End => (Fate::Stops, "it was asked to shut down, so it stays off".to_owned(), None),
-            Takeover::Wait => {
-                let has_disks = |host: &&HostId| left(host) && vm.authority.holds_all_good(**host);
-                let spared =
-                    vm.hosts.iter().filter(has_disks).find_map(|host| Some((*host, now.state.stage_of(*host)?)));
-                if let Some((host, stage)) = spared {
-                    return (Fate::Stops, format!("{} {stage}", self.name(host)), Some(self.repaired()));
-                }
-                let until = self.holders_back(vm).unwrap_or_else(|| self.repaired());
-                (Fate::Stops, "no other host has the newest state of its disks".to_owned(), Some(until))
-            }
+            Takeover::Continue(host) => on(host, Fate::Continues, "holds its memory"),
+            Takeover::Restart(host) => on(host, Fate::Restarts, "has its disks"),
+            Takeover::End => ((Fate::Stops, "it was asked to shut down, so it stays off".to_owned(), None), None),
+            Takeover::Wait => (self.without_host(vm), None),
         }
+    }
+
+    fn without_host(&self, vm: &Vm) -> Verdict {
+        let has_disks = |host: &&HostId| self.group.contains(host) && vm.authority.holds_all_good(**host);
+        let spared = vm.hosts.iter().filter(has_disks).find_map(|host| Some((*host, self.now.state.stage_of(*host)?)));
+        if let Some((host, stage)) = spared {
+            return (Fate::Stops, format!("{} {stage}", self.name(host)), Some(self.repaired()));
+        }
+        let until = self.holders_back(vm).unwrap_or_else(|| self.repaired());
+        (Fate::Stops, "no other host has the newest state of its disks".to_owned(), Some(until))
     }
 
     fn without_majority(&self, votes: usize) -> Verdict {
@@ -312,10 +328,6 @@ impl Placement for After<'_> {
 }
 
 type Verdict = (Fate, String, Option<String>);
-
-fn without_vote() -> Verdict {
-    (Fate::Continues, "at level 0 it needs no vote".to_owned(), None)
-}
 
 /// The networks on which a member reaches others, now or after a failure. Hosts do everything over a private link that they do over the management
 /// network. A quorum server has the management network alone.
@@ -429,6 +441,36 @@ mod tests {
         let mut state = memory_held();
         state.wish(1, Desired::ForceOff);
         assert_eq!(fate(&state, &[H1, H2, QUORUM], Failure::Host(H1)), (Fate::Stops, true));
+    }
+
+    fn lose_uplink(state: &mut PoolState, host: HostId, through: &str) {
+        let (name, uplink, through) = ("vm".to_owned(), "eno2".to_owned(), Some(through.to_owned()));
+        let kind = AlertKind::UplinkDown { host, network: NETWORK, name, uplink, through, why: String::new() };
+        state.must(Command::AlertRaise { key: kind.key(), alert: Alert::new(1, "host", kind) });
+    }
+
+    #[test]
+    fn a_guest_continues_only_on_a_host_that_reaches_its_networks_then() {
+        // The first guest would continue on a host without an uplink. The second one would lose the host that carries its frames.
+        for (without, carrier, name) in [(H2, H1, "h1"), (H1, H2, "h2")] {
+            let mut state = memory_held();
+            lose_uplink(&mut state, without, name);
+            let said = look(&state, &[H1, H2, QUORUM], Failure::Host(carrier)).expect("it runs");
+            assert!(said.fate == Fate::Stops && said.is_cut_off && said.why.contains("network vm"), "{said:?}");
+            assert_eq!(fate(&state, &[H1, H2, QUORUM], Failure::Host(without)), (Fate::Continues, false));
+        }
+    }
+
+    #[test]
+    fn a_guest_restarts_only_on_a_host_that_is_large_enough() {
+        let (mut state, all) = (protected(), all());
+        state.start(1, H1, true);
+        let said = |memory_mib| {
+            let after = After::new(Now { state: &state, voters: &all, online: &all }, Failure::Host(H1));
+            after.with_memory([(H2, memory_mib)].into()).outlook(state.vm(1)).expect("it runs")
+        };
+        assert_eq!((said(64).fate, said(63).fate), (Fate::Restarts, Fate::Stops));
+        assert_eq!(said(63).why, "h2 has 63 MiB of memory, and the VM needs 64 MiB");
     }
 
     #[test]

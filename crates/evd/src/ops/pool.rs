@@ -85,8 +85,10 @@ pub async fn renew_keys(call: &Call) -> Result<Done, ApiError> {
 /// For the VMs that the caller may see.
 fn forecast(call: &Call, now: Now<'_>) -> (Vec<ForecastView>, Vec<NetworkForecastView>) {
     let (mut of_members, mut of_networks) = (Vec::new(), Vec::new());
+    let memory_of = |host: &pool::Member| Some((host.id, call.member.live.status_of(host.id)?.memory_mib));
+    let memory_mib: BTreeMap<_, _> = now.state.hosts().filter_map(memory_of).collect();
     for failure in failures(now) {
-        let after = After::new(now, failure);
+        let after = After::new(now, failure).with_memory(memory_mib.clone());
         let vms = now.state.vms.values().filter(|vm| call.sees(now.state, vm.id)).filter_map(|vm| {
             let outlook = networks::with_detour(&call.member, now.state, failure, after.outlook(vm)?);
             let Outlook { fate, why, until, is_less_than_promised, is_cut_off } = outlook;
