@@ -36,7 +36,10 @@ async fn a_failing_drive_is_an_alert_until_it_is_good() {
     assert!(drives(&host).await.trouble.unwrap().contains("apt install smartmontools"));
     for (answer, health) in [
         (r#"echo '{"smart_status": {"passed": false}}'; exit 8"#, DriveHealth::Failing),
-        (r#"echo '{"smartctl": {"exit_status": 3}}'; exit 3"#, DriveHealth::Asleep),
+        (
+            r#"echo '{"smartctl": {"exit_status": 3, "messages": [{"string": "Device is in STANDBY mode"}]}}'; exit 3"#,
+            DriveHealth::Asleep,
+        ),
         ("echo nonsense", DriveHealth::Unknown),
         (r#"echo '{"smart_status": {"passed": true}}'"#, DriveHealth::Good),
     ] {

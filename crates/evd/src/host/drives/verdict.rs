@@ -9,13 +9,22 @@
 use ev_api::host::{DriveHealth, DriveView};
 use serde_json::Value;
 
-/// The exit status that is requested for a sleeping drive. No error causes it.
+/// The exit status that is requested for a sleeping drive. A drive that answers no command gets it too.
 pub const STATUS_ASLEEP: u64 = 3;
 const STATUS_BITS_FAILING: u64 = 0b1_1000;
 /// From this wear on, an SSD gets a warning.
 const WORN_PERCENT: u64 = 90;
 /// Longer texts are cut off.
 const TEXT_CHARACTERS_MAX: usize = 200;
+/// The names of attributes 197 and 198 that count the sectors which are unreadable now, from the drive database of `smartctl` 7.3.
+/// Other names count something else, or never fall.
+const UNREADABLE: [&str; 5] = [
+    "Current_Pending_Sector",
+    "Pending_Sector_Count",
+    "Offline_Uncorrectable",
+    "Offline_Scan_UNC_SectCt",
+    "Uncorrectable_Sector_Ct",
+];
 const NVME_LOG: &str = "nvme_smart_health_information_log";
 /// The bits of an NVMe drive's critical warning.
 const NVME_WARNINGS: [(u64, &str); 5] = [
@@ -56,6 +65,11 @@ fn health(output: &Value) -> (DriveHealth, Option<String>) {
     let status = output["smartctl"]["exit_status"].as_u64().unwrap_or_default();
     let passed = output["smart_status"]["passed"].as_bool();
     let mut signs = signs(output);
+    let is_in = |mode: &str| {
+        let mut messages =
+            items(&output["smartctl"]["messages"]).iter().filter_map(|message| message["string"].as_str());
+        status == STATUS_ASLEEP && messages.any(|message| message.starts_with(&format!("Device is in {mode}")))
+    };
     if passed == Some(false) || status & STATUS_BITS_FAILING != 0 {
         signs.insert(0, "its own health check fails".to_owned());
         (DriveHealth::Failing, Some(signs.join("; ")))
@@ -63,8 +77,11 @@ fn health(output: &Value) -> (DriveHealth, Option<String>) {
         (DriveHealth::Warning, Some(signs.join("; ")))
     } else if passed == Some(true) {
         (DriveHealth::Good, None)
-    } else if status == STATUS_ASLEEP {
+    } else if is_in("STANDBY") {
         (DriveHealth::Asleep, None)
+    } else if is_in("SLEEP") {
+        // `smartctl` says this whenever its question about the power mode fails.
+        (DriveHealth::Warning, Some("it answers no command".to_owned()))
     } else {
         (DriveHealth::Unknown, message(output).or_else(|| Some("the drive does not report its health".to_owned())))
     }
@@ -78,7 +95,7 @@ fn signs(output: &Value) -> Vec<String> {
     let warning = output[NVME_LOG]["critical_warning"].as_u64().unwrap_or_default();
     signs.extend(NVME_WARNINGS.into_iter().filter(|(bit, _)| warning & *bit != 0).map(|(_, sign)| sign.to_owned()));
     signs.extend(text(&output["smart_status"]["scsi"]["ie_string"]));
-    if attribute(output, "Current_Pending_Sector").is_some_and(|sectors| sectors > 0) {
+    if UNREADABLE.iter().any(|name| attribute(output, name).is_some_and(|sectors| sectors > 0)) {
         signs.push("it has unreadable sectors".to_owned());
     }
     if wear_percent(output).is_some_and(|percent| percent >= WORN_PERCENT) {
@@ -131,6 +148,9 @@ mod tests {
         for (status, name, when_failed, raw, expected) in [
             (0, "Current_Pending_Sector", "", "0", DriveHealth::Good),
             (0, "Current_Pending_Sector", "", "8 (0 1)", DriveHealth::Warning),
+            (0, "Pending_Sector_Count", "", "12", DriveHealth::Warning),
+            (0, "Offline_Uncorrectable", "", "12", DriveHealth::Warning),
+            (0, "Host_Reads_GiB", "", "12", DriveHealth::Good),
             (32, "Airflow_Temperature_Cel", "past", "40", DriveHealth::Good),
             (32, "Airflow_Temperature_Cel", "now", "70", DriveHealth::Warning),
             (16, "Reallocated_Sector_Ct", "now", "900", DriveHealth::Failing),
@@ -153,8 +173,15 @@ mod tests {
 
     #[test]
     fn a_drive_without_a_verdict_is_never_good() {
-        assert_eq!(drive(STATUS_ASLEEP, None, json!({})).health, DriveHealth::Asleep);
-        for status in [0, 1, 2, 4] {
+        for (mode, health) in [
+            ("STANDBY", DriveHealth::Asleep),
+            ("STANDBY BY TIMER", DriveHealth::Asleep),
+            ("SLEEP", DriveHealth::Warning),
+        ] {
+            let output = json!({"smartctl": {"messages": [{"string": format!("Device is in {mode} mode, exit(3)")}]}});
+            assert_eq!(drive(STATUS_ASLEEP, None, output).health, health, "{mode}");
+        }
+        for status in [0, 1, 2, 3, 4] {
             assert_eq!(drive(status, None, json!({})).health, DriveHealth::Unknown);
         }
         assert_eq!(of(String::new(), &json!([1])).health, DriveHealth::Unknown);
