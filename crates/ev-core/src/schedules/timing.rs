@@ -173,8 +173,16 @@ impl Timing {
         let now_s = now.timestamp().as_second();
         let next_s = if let Every::Seconds(seconds) = self.every {
             let interval_s = i64::from(seconds.max(INTERVAL_S_MIN));
-            let since_s = now_s + i64::from(now.offset().seconds()) - (i64::from(hour) * 60 + i64::from(minute)) * 60;
-            Some(now_s + interval_s - since_s.rem_euclid(interval_s))
+            let local_s = now_s + i64::from(now.offset().seconds());
+            let past_s = (local_s - (i64::from(hour) * 60 + i64::from(minute)) * 60).rem_euclid(interval_s);
+            // Short intervals keep their pace through a repeated hour. Longer ones keep their times of day.
+            if seconds <= HOUR_S {
+                Some(now_s - past_s + interval_s)
+            } else {
+                let times = (0..3).filter_map(|step| Timestamp::from_second(local_s - past_s + step * interval_s).ok());
+                let runs = times.filter_map(|time| zone.to_timestamp(TimeZone::UTC.to_datetime(time)).ok());
+                runs.map(Timestamp::as_second).filter(|at_s| *at_s > now_s).min()
+            }
         } else {
             let time = jiff::civil::Time::new(hour, minute, 0, 0).unwrap_or_default();
             std::iter::successors(Some(now.date()), |date| date.tomorrow().ok())
@@ -226,6 +234,14 @@ mod tests {
     fn summer_time_neither_skips_nor_repeats_a_daily_run() {
         assert_eq!(runs(Every::Day, "2027-03-27T00:00Z"), ["03-27 02:30", "03-28 03:30", "03-29 02:30"]);
         assert_eq!(runs(Every::Day, "2027-10-30T00:00Z"), ["10-30 02:30", "10-31 02:30", "11-01 02:30"]);
+    }
+
+    #[test]
+    fn summer_time_adds_no_run_to_a_schedule_of_some_hours() {
+        let every = Every::Seconds(6 * HOUR_S);
+        assert_eq!(runs(every, "2027-10-30T20:00Z"), ["10-31 02:30", "10-31 08:30", "10-31 14:30"]);
+        assert_eq!(runs(every, "2027-03-27T20:00Z"), ["03-28 03:30", "03-28 08:30", "03-28 14:30"]);
+        assert_eq!(runs(Every::Seconds(HOUR_S), "2027-10-31T00:00Z"), ["10-31 02:30", "10-31 02:30", "10-31 03:30"]);
     }
 
     #[test]
