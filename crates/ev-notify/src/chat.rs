@@ -63,7 +63,9 @@ fn address(to: &Chat, secret: &str) -> Result<(Place, HeaderMap), String> {
             }
             url.to_owned()
         }
-        ChatFormat::Slack | ChatFormat::Teams | ChatFormat::Discord => secret.to_owned(),
+        // The URL that Discord hands out has no version. That means version 6, whose pauses are in milliseconds.
+        ChatFormat::Discord => secret.replacen("/api/webhooks/", "/api/v10/webhooks/", 1),
+        ChatFormat::Slack | ChatFormat::Teams => secret.to_owned(),
     };
     // The errors of `Place` repeat the URL.
     let place = Place::of(&url).ok().filter(|place| place.path() != "/");
@@ -153,4 +155,17 @@ fn refusal(mut answer: Answer, secret: &str) -> Failure {
     };
     let advice = answer.advice_on_redirect().unwrap_or_else(|| advice.to_owned());
     Failure { why: format!("the server answered {}. {advice}", answer.said()), retry }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn discord_is_asked_in_a_version_whose_pauses_are_seconds() {
+        let to = Chat { format: ChatFormat::Discord, server: None, chat: None, authority: None, proxy: None };
+        for url in ["https://chat.example/api/webhooks/1/key", "https://chat.example/api/v10/webhooks/1/key"] {
+            assert_eq!(address(&to, url).unwrap().0.path(), "/api/v10/webhooks/1/key");
+        }
+    }
 }
