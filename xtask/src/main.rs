@@ -61,7 +61,7 @@ enum Command {
     },
     /// Set up, build, and run the tests that each change must pass
     Test {
-        /// Run all tests but the long ones, with new seeds for the simulations. It takes up to 90 minutes
+        /// Run all tests but the long ones, with new seeds for the simulations. On two slow processors it can take three hours
         #[arg(long)]
         all: bool,
         /// Run the long tests, as before a release: many busy guests, the packages, twenty snapshots. It takes about 90 minutes
