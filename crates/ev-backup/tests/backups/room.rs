@@ -34,7 +34,8 @@ fn a_deletion_works_on_a_target_without_a_free_byte_and_does_so_again() {
 #[test]
 fn a_full_disk_of_this_host_is_not_blamed_on_the_target() {
     with_place(|mut place| {
-        shell("mkdir cache small; mount -t tmpfs -o size=4M none cache; mount -t tmpfs -o size=1M none small");
+        // restic 0.18 copies one unfinished pack into another, so the first backup can need its size twice.
+        shell("mkdir cache small; mount -t tmpfs -o size=8M none cache; mount -t tmpfs -o size=1M none small");
         place.create();
         place.write(0, 2 * MIB);
         place.store().unwrap();
