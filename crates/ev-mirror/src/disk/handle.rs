@@ -170,6 +170,12 @@ impl Disk {
         self.send(Command::Role { generation, role })
     }
 
+    /// No earlier process has proposed the partner's replica as good under this record. So a write need not wait for a newer one. To be
+    /// called before the first [`Self::role`].
+    pub fn nothing_proposed(&self, generation: Generation) -> Result<(), CommandError> {
+        self.send(Command::NothingProposed(generation))
+    }
+
     /// A stream to the partner; replaces the one in use, if any. Dropped if the thread takes no commands, because its storage hangs: the
     /// partner asks for another one.
     pub fn link(&self, link: LinkStream) -> Result<(), CommandError> {

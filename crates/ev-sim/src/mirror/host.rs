@@ -69,6 +69,8 @@ pub struct Process {
     pub goes_on: Option<GoesOn>,
     /// It takes up a guest that an earlier process may have answered ahead of the partner.
     pub takes_up: bool,
+    /// No earlier process has proposed the partner's replica as good under this record.
+    pub unproposed: Option<ev_core::ids::Generation>,
     /// The number under which the next process may open the replica, as the run folder has it.
     pub kept_instance: Option<u64>,
     /// The instance of the partner's replica on which the guest relies, as the run folder has it.
@@ -122,6 +124,7 @@ impl Host {
             standby_session: None,
             goes_on: None,
             takes_up: false,
+            unproposed: None,
             kept_instance: self.kept_instance,
             relied_on: self.relied_on,
             served: false,
@@ -334,6 +337,7 @@ impl Process {
             Engine::Replica(engine) => Some(engine.into_local()),
         };
         let local = local.expect("an engine or the process has the replica");
+        let unproposed = self.unproposed.take();
         self.data.clear();
         let takes_writes = matches!(role, Role::Replica { .. }) && !local.is_failed();
         self.kept_instance = takes_writes.then(|| local.instance());
@@ -350,6 +354,9 @@ impl Process {
             }
             if self.takes_up {
                 self.tell(now, disk, Input::WasAhead);
+            }
+            if let Some(generation) = unproposed {
+                self.tell(now, disk, Input::NothingProposed(generation));
             }
             self.hand_over(now, disk, role);
         }
@@ -390,6 +397,7 @@ fn for_replica(input: Input) -> Option<ReplicaInput> {
         | Input::CatchUp
         | Input::EndAhead
         | Input::WasAhead
+        | Input::NothingProposed(_)
         | Input::ReliedOn { .. }
         | Input::Hold
         | Input::Snapshot { .. }

@@ -114,6 +114,8 @@ pub enum Input {
     /// An earlier process on this host may have answered the guest, which still runs, ahead of the partner. To be told before the first
     /// record.
     WasAhead,
+    /// Before the first record: no earlier process has proposed, under the record of this generation, that the partner's replica be good.
+    NothingProposed(Generation),
     /// Before the first record: the guest that still runs relied on this instance of the partner's replica (see [`Coordinator::relied_on`]).
     ReliedOn {
         partner: u64,
@@ -180,6 +182,8 @@ pub struct Coordinator {
     served: bool,
     /// See [`Coordinator::relied_on`].
     relied_on: Option<u64>,
+    /// See [`Input::NothingProposed`].
+    unproposed: Option<Generation>,
     told: Told,
 }
 
@@ -225,6 +229,7 @@ impl Coordinator {
             patience: Patience::default(),
             served: false,
             relied_on: None,
+            unproposed: None,
             told: Told::default(),
         }
     }
@@ -258,6 +263,7 @@ impl Coordinator {
             Input::CatchUp => self.begin_catch_up(out),
             Input::EndAhead => self.end_ahead(out),
             Input::WasAhead => self.may_have_been_ahead(),
+            Input::NothingProposed(generation) => self.unproposed = Some(generation),
             Input::ReliedOn { partner } => self.relied_on = Some(partner),
             Input::Tidy => self.thin_out(0),
             Input::Room(room) => self.room_here(room),

@@ -60,7 +60,8 @@ impl Coordinator {
         // A proposal that the partner be good was against an older record: it is either in this one or void. What was
         // proposed against our first one is not known.
         let lacking = next.good.local && next.partner.is_some() && !next.good.partner;
-        self.partner.proposed = if before.is_none() && lacking { Proposed::PerhapsEarlier } else { Proposed::Nothing };
+        let is_unknown = before.is_none() && self.unproposed != Some(next.generation);
+        self.partner.proposed = if is_unknown && lacking { Proposed::PerhapsEarlier } else { Proposed::Nothing };
         self.own.proposed = false;
         let partner_alone = next.good.partner && !next.good.local;
         let perhaps_proposed = before.is_none() && partner_alone && may_serve(self.local.info());

@@ -181,6 +181,18 @@ fn the_first_record_does_not_rule_out_that_the_partner_is_about_to_be_called_goo
 }
 
 #[test]
+fn a_write_waits_for_no_newer_record_if_nothing_was_proposed_under_exactly_the_first_one() {
+    for (clear, is_acknowledged) in [(2, true), (1, false)] {
+        let mut bench = Bench::new(shared(1));
+        bench.step(Input::NothingProposed(Generation(clear)));
+        bench.record(2, false);
+        bench.step(Input::Write { op: GUEST, write: WRITE });
+        bench.step(Input::LocalDone { op: GUEST, ok: true });
+        assert_eq!(bench.acknowledged(GUEST), is_acknowledged);
+    }
+}
+
+#[test]
 fn a_record_that_was_not_seen_ends_the_link_because_the_partner_may_have_been_active_by_it() {
     let closed = Action::CloseLink(super::super::message::CloseReason::RoleChanged);
     let good = Action::Wish(Wish::ReplicaGood { host: THERE, seen: Generation(3) });

@@ -45,6 +45,7 @@ pub enum Command {
     CatchUp(SyncSender<Result<(), MarkError>>),
     EndAhead,
     WasAhead,
+    NothingProposed(Generation),
     ApplyEpoch {
         session: Session,
         epoch: Epoch,

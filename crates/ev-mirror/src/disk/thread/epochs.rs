@@ -224,6 +224,7 @@ impl Thread {
             | Input::CatchUp
             | Input::EndAhead
             | Input::WasAhead
+            | Input::NothingProposed(_)
             | Input::ReliedOn { .. }
             | Input::Room(_)
             | Input::Hold

@@ -153,6 +153,8 @@ pub struct Thread {
     growth: Growth,
     /// The guest that this process takes up may have been answered ahead of the partner.
     was_ahead: bool,
+    /// For the first role: see [`Input::NothingProposed`].
+    unproposed: Option<Generation>,
     /// The instance of the partner's replica on which the guest relies, as the run folder has it.
     relied_on: Option<u64>,
     /// Events that the AM has no room for and that must not be lost, in order.
@@ -236,6 +238,7 @@ impl Thread {
             pausing,
             growth,
             was_ahead: false,
+            unproposed: None,
             relied_on: instance::relied_on(&spec),
             kept_events: VecDeque::new(),
             link_trouble: None,
@@ -367,6 +370,7 @@ impl Thread {
             Command::CatchUp(answer) => self.catch_up(answer),
             Command::EndAhead => self.coordinate(Input::EndAhead),
             Command::WasAhead => self.was_ahead = true,
+            Command::NothingProposed(generation) => self.unproposed = Some(generation),
             Command::ApplyEpoch { session, epoch } => self.tell_replica(ReplicaInput::ApplyEpoch { session, epoch }),
             Command::DiscardEpochs => self.tell_replica(ReplicaInput::DiscardEpochs),
             Command::Hold(held) => self.hold(held),
@@ -439,6 +443,7 @@ impl Thread {
         self.refuse_marks();
         self.refuse_snapshots();
         let (now, was_ahead) = (boot_time(), std::mem::take(&mut self.was_ahead));
+        let unproposed = self.unproposed.take();
         self.engine = match role {
             DiskRole::Idle => Engine::Idle(Box::new(local)),
             DiskRole::Replica { coordinator } => {
@@ -457,14 +462,15 @@ impl Thread {
                     copy_bytes_per_s: self.spec.copy_rate_limit,
                 };
                 let mut coordinator = Coordinator::new(local, settings, now);
-                if let Some(partner) = self.relied_on {
-                    coordinator.step(now, Input::ReliedOn { partner }, &mut self.actions);
+                let inputs = [
+                    self.relied_on.map(|partner| Input::ReliedOn { partner }),
+                    was_ahead.then_some(Input::WasAhead),
+                    unproposed.map(Input::NothingProposed),
+                    Some(Input::Record(record(generation, *partner, good, self.spec.host))),
+                ];
+                for input in inputs.into_iter().flatten() {
+                    coordinator.step(now, input, &mut self.actions);
                 }
-                if was_ahead {
-                    coordinator.step(now, Input::WasAhead, &mut self.actions);
-                }
-                let record = record(generation, *partner, good, self.spec.host);
-                coordinator.step(now, Input::Record(record), &mut self.actions);
                 Engine::Coordinator(Box::new(coordinator))
             }
         };
