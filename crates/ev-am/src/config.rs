@@ -194,6 +194,7 @@ pub mod tests {
             turns: Turns { folder: "/run/evenkeel/turns".into(), at_once: 1 },
             blackout_ms: 300,
             has_kvm: false,
+            features: ev_core::features::FeatureLevel::FIRST,
         }
     }
 

@@ -45,6 +45,10 @@ impl Paths {
         self.run.join("am.pid")
     }
 
+    pub fn last_host(&self) -> PathBuf {
+        self.run.join("last-host.json")
+    }
+
     /// See [`ev_mirror::DiskSpec::instance`].
     pub fn instance(&self, disk: usize) -> PathBuf {
         self.run.join(format!("disk-{disk}.instance"))

@@ -6,7 +6,7 @@
 //! 1. A host runs a PVM only under a record that names it active.
 //! 2. A write or flush is acknowledged to the guest only when it is on every replica that the record calls good.
 //! 3. (Level 3) A frame leaves only when its epoch is complete on the standby that the record names.
-//! 4. (Levels 1 and 2) The active host also needs a lease.
+//! 4. (Levels 1 and 2) The active host also needs a lease, unless it is the last host ([`Authority::last_host`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,6 +90,19 @@ impl Authority {
     #[must_use]
     pub fn has_last_good(&self, host: HostId) -> bool {
         self.good.values().any(|hosts| hosts.len() == 1 && hosts.contains(&host))
+    }
+
+    /// The active host, if it holds the only good replica of each disk. A VM without disks has none: any host can start it.
+    #[must_use]
+    pub fn only_holder(&self) -> Option<HostId> {
+        let holds_alone = |host: &HostId| self.good.values().all(|hosts| hosts.len() == 1 && hosts.contains(host));
+        self.active.filter(|host| !self.good.is_empty() && holds_alone(host))
+    }
+
+    /// The host that runs the guest, if only a person could give the VM to another host.
+    #[must_use]
+    pub fn last_host(&self) -> Option<HostId> {
+        self.only_holder().filter(|_| self.power != Power::Off && self.memory.is_none() && !self.closing)
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use ev_types::features::FeatureLevel;
 use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, SnapshotId, VmId};
 use ev_types::keys::KnownMembers;
 use ev_types::report::AmReport;
@@ -67,6 +68,9 @@ pub struct AmConfig {
     /// The pool knows this host as one with KVM. Then the AM does not try it.
     #[serde(default)]
     pub has_kvm: bool,
+    /// What all members of the pool understand.
+    #[serde(default)]
+    pub features: FeatureLevel,
 }
 
 /// How the VMs of a host take turns at sending their memory to their standbys.

@@ -30,6 +30,7 @@ pub(super) fn guest_paths(config: &AmConfig) -> GuestPaths {
 impl Am {
     /// Carries out the actions.
     pub(super) async fn apply(&mut self, actions: Vec<Action>) -> Stay {
+        let mut may_propose = true;
         for action in in_order(actions) {
             match action {
                 Action::Gate(state) => self.set_gate(state),
@@ -48,6 +49,9 @@ impl Am {
                     self.with_guest(|guest| guest.task.resume());
                 }
                 Action::End { cause } => self.end(cause),
+                Action::NoteLastHost(record) => self.note_last_host(&record),
+                Action::ForgetLastHost => may_propose = self.forget_last_host(),
+                Action::Propose { .. } if !may_propose => {}
                 Action::Propose { seen, change } => {
                     tracing::info!(%seen, ?change, "asking for a change of the record");
                     if !self.master.propose(self.config.vm_id, seen, change) {
@@ -206,6 +210,7 @@ impl Am {
         }
         self.qemu.has_kvm = new.has_kvm;
         self.config = new;
+        self.follow_features();
         self.set_level3_limits();
         if links_changed {
             self.links = None;

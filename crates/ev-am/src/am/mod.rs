@@ -13,6 +13,7 @@ mod devices;
 mod events;
 mod grow;
 mod halted;
+mod last_host;
 mod lease;
 mod level3;
 mod measure;

@@ -165,6 +165,7 @@ impl Am {
 
     /// Takes up what an earlier process left: a running QEMU, or one that ended.
     async fn take_up(&mut self) -> Stay {
+        self.follow_features();
         let left = self.look().await;
         let mut report = self.report();
         let since = left.marker.as_ref().map_or(Generation::NONE, |marker| marker.since);
@@ -217,6 +218,7 @@ impl Am {
         tracing::info!(%since, pid = guest.pid(), "taking up the guest of an earlier ev-am");
         let gate = Arc::clone(&self.gate);
         let (hold, origin) = self.hold_of_taken_up();
+        self.take_up_note(since);
         let nics =
             Nics::connect(self.vm(), &self.guest_paths(), Arc::new(move || gate.is_open()), Arc::clone(&hold)).await;
         let task = GuestTask::attach(since, guest, self.outbox.guest.clone());

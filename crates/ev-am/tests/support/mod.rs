@@ -105,6 +105,7 @@ impl Host {
             turns: Turns { folder: self.folder.join("turns"), at_once: 1 },
             blackout_ms: 300,
             has_kvm: false,
+            features: ev_core::features::FeatureLevel::FIRST,
         };
         std::fs::write(self.folder.join("am.json"), serde_json::to_vec(&config).unwrap()).unwrap();
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ev_core::authority::Authority;
 use ev_core::availability::keeper::{Action, Event, Gate, Keeper, Paused, Role};
 use ev_core::availability::lease::Reporting;
 use ev_core::availability::master::Master;
@@ -114,6 +115,10 @@ pub(super) struct Host {
     /// These two survive a crash.
     pub(super) started: Generation,
     pub(super) disk: Content,
+    /// What the AM has noted for the next process, as the last host.
+    pub(super) note: Option<Authority>,
+    /// All members know that the last host needs no lease.
+    pub(super) knows_last_hosts: bool,
     pub(super) gate: Gate,
     /// The record for which the gate was opened.
     pub(super) gate_generation: Generation,
@@ -150,6 +155,8 @@ impl Host {
             pair: Pair::default(),
             started: Generation::NONE,
             disk,
+            note: None,
+            knows_last_hosts: false,
             gate: Gate::Closed,
             gate_generation: Generation::NONE,
             qemu: None,
@@ -217,7 +224,11 @@ impl Host {
     pub(super) fn start_am(&mut self, real_ms: u64, grace: Duration, vm: Vm) -> Vec<Action> {
         let mut keeper = Keeper::new(self.id, grace, vm, self.started);
         let mut actions = Vec::new();
+        if self.knows_last_hosts {
+            keeper.allow_last_host();
+        }
         if let Some(qemu) = self.qemu {
+            self.note.clone().and_then(|noted| keeper.take_note(qemu.since, noted));
             let paused = if qemu.paused { Paused::Yes } else { Paused::No };
             keeper.step(self.clock(real_ms), Event::Attached { since: qemu.since, paused }, &mut actions);
         }

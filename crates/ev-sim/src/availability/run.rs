@@ -27,6 +27,8 @@ pub struct Summary {
     /// Guests that went on from memory, and those of them whose old host came back and still had the guest.
     pub went_on: u64,
     pub went_on_from_frozen: u64,
+    /// Steps in which a last host has served its guest without a majority.
+    pub unleased_steps: u64,
 }
 
 impl Summary {
@@ -34,6 +36,7 @@ impl Summary {
         self.takeovers += other.takeovers;
         self.went_on += other.went_on;
         self.went_on_from_frozen += other.went_on_from_frozen;
+        self.unleased_steps += other.unleased_steps;
     }
 }
 
@@ -63,6 +66,16 @@ pub(super) fn play(world: &mut World, mut also: impl FnMut(&mut World)) {
         world.now_ms += STEP_MS;
     }
     check_end(world);
+}
+
+/// Lets time pass without new faults.
+pub(super) fn pass(world: &mut World, ms: u64) {
+    let end = world.now_ms + ms;
+    while world.now_ms < end {
+        step(world);
+        world.check();
+        world.now_ms += STEP_MS;
+    }
 }
 
 pub(super) fn step(world: &mut World) {
@@ -257,7 +270,7 @@ fn heal(world: &mut World) {
     }
 }
 
-fn check_end(world: &World) {
+pub(super) fn check_end(world: &World) {
     let record = &world.vm().authority;
     assert!(matches!(record.power, Power::On { .. }), "the guest is off at the end: {record:?}");
     let seen_lately = |index: &usize| world.hosts[*index].let_out.is_some_and(|(_, at)| world.now_ms - at < UNSEEN_MS);

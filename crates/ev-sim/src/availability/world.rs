@@ -148,6 +148,8 @@ impl World {
             ignores_shutdown: false,
         };
         for index in 0..2 {
+            // The other schedules have a member of an earlier release.
+            world.hosts[index].knows_last_hosts = seed % 5 != 4;
             world.start_am(index);
         }
         world
@@ -341,6 +343,8 @@ impl World {
                     self.send(InFlight::Done { on: index, event });
                 }
                 Action::Propose { seen, change } => self.send(InFlight::Propose { from: index, seen, change }),
+                Action::NoteLastHost(record) => self.hosts[index].note = Some(record),
+                Action::ForgetLastHost => self.hosts[index].note = None,
                 Action::Gate(gate) => {
                     let host = &mut self.hosts[index];
                     let generation = host.keeper.as_ref().map(|keeper| keeper.vm().authority.generation);
@@ -497,10 +501,24 @@ impl World {
                 named || matches!(self.hosts[index].gate, Gate::OpenUntil(_)),
                 "host {index} acts without a lease against record {newest}"
             );
+            self.check_unleased(index);
         }
         for index in 0..2 {
             self.look_outside(index);
         }
+    }
+
+    /// A last host without a lease must be the last host by the newest record, too. Otherwise a failure could give the VM two owners.
+    fn check_unleased(&mut self, index: usize) {
+        let host = &self.hosts[index];
+        let known = host.keeper.as_ref().map(|keeper| keeper.vm());
+        let is_last = |vm: &Vm| vm.level != Level::Unprotected && vm.authority.last_host() == Some(host.id);
+        if host.gate != Gate::Open || !known.is_some_and(is_last) {
+            return;
+        }
+        let record = &self.vm().authority;
+        assert_eq!(record.only_holder(), Some(host.id), "at {} ms a host has no lease under {record:?}", self.now_ms);
+        self.summary.unleased_steps += u64::from(!self.reaches_majority(index));
     }
 
     /// What is seen of the guest on this host.

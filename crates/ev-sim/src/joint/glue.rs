@@ -2,6 +2,7 @@
 
 use ev_core::authority::{Origin, Power};
 use ev_core::availability::keeper::{Action, Event, Keeper, Paused, Role, in_order};
+use ev_core::features::FeatureLevel;
 use ev_core::ids::Generation;
 use ev_core::mirror::Input;
 use ev_core::report::EndCause;
@@ -42,6 +43,8 @@ impl World {
                 Action::End { cause } => self.guest_ends(index, cause),
                 Action::PowerDown => self.guest_ends(index, EndCause::GuestShutdown),
                 Action::Propose { seen, change } => self.send(InFlight::Propose { from: index, seen, change }),
+                Action::NoteLastHost(record) => self.nodes[index].note = Some(record),
+                Action::ForgetLastHost => self.nodes[index].note = None,
                 Action::Gate(gate) => {
                     if let Some(am) = &mut self.nodes[index].am {
                         am.gate = gate;
@@ -144,10 +147,14 @@ impl World {
         let level3 = self.vm().sends_memory();
         self.instances += 1;
         let (instance, now_ms) = (self.instances, self.now_ms);
-        let Node { id, started, qemu, storage, next_report_ms, .. } = &mut self.nodes[index];
+        let Node { id, started, note, qemu, storage, next_report_ms, .. } = &mut self.nodes[index];
         storage.start_process(geometry(), instance);
         *next_report_ms = now_ms;
-        let keeper = Keeper::new(*id, GRACE, vm, *started);
+        let mut keeper = Keeper::new(*id, GRACE, vm, *started);
+        if self.state.features >= FeatureLevel::LAST_HOSTS {
+            keeper.allow_last_host();
+        }
+        let unproposed = qemu.as_ref().zip(note.clone()).and_then(|(qemu, noted)| keeper.take_note(qemu.since, noted));
         let attached = qemu.as_mut().map(|qemu| {
             if let Some((_, op)) = &mut qemu.asked {
                 *op = None;
@@ -157,6 +164,7 @@ impl World {
         });
         if let Some(process) = &mut storage.process {
             process.takes_up = attached.is_some() && level3;
+            process.unproposed = unproposed;
         }
         self.nodes[index].am = Some(Am::new(keeper));
         if let Some(event) = attached {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use ev_core::authority::Authority;
 use ev_core::availability::keeper::{Event, Gate, Keeper, Role};
 use ev_core::availability::master::Master;
 use ev_core::checkpoint::{Epoch, Output, Primary, Session, Standby};
@@ -143,6 +144,8 @@ pub(super) struct Node {
     pub qemu: Option<Qemu>,
     /// The durable marker.
     pub started: Generation,
+    /// What the AM has noted for the next process, as the last host.
+    pub note: Option<Authority>,
     pub next_report_ms: u64,
     /// When what was not flushed was lost here, or what a replica had staged.
     pub lost_ms: u64,
@@ -160,6 +163,7 @@ impl Node {
             am: None,
             qemu: None,
             started: Generation::NONE,
+            note: None,
             next_report_ms: 0,
             lost_ms: 0,
         }

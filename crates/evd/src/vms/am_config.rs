@@ -56,6 +56,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         turns: Turns { folder: app.config.run_dir.join("turns"), at_once: settings.sync_at_once },
         blackout_ms: settings.blackout_ms,
         has_kvm: own.is_some_and(|own| own.cpu.accelerator == "kvm"),
+        features: state.features,
     }
 }
 

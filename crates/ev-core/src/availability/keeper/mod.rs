@@ -20,17 +20,20 @@
 //!
 //! The gate is opened until the end of the lease, never "until told otherwise": it closes by time alone. No lease is needed
 //! while the record names a host that holds the guest's memory (at level 3, and during a move): then nothing passes without that
-//! host's confirmation, and this gate stands open.
+//! host's confirmation, and this gate stands open. Nor does the VM's last host need a lease (`last_host`).
 //!
 //! A process that takes up a running guest does not know what the one before it held back and asked for, and what was
 //! asked for may be committed late. Its gate stays closed until that can do no harm: the other host's replicas count and are
 //! in step (level 2), or they do not count under a record newer than the first that it heard of.
 
+mod last_host;
 mod settle;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod tests_disks;
+#[cfg(test)]
+mod tests_last_host;
 #[cfg(test)]
 mod tests_memory;
 #[cfg(test)]
@@ -42,6 +45,7 @@ mod wish;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::last_host::LastHost;
 use self::wish::Wish;
 use super::lease::HostLease;
 use crate::authority::{Authority, AuthorityChange, Origin, Power};
@@ -171,6 +175,10 @@ pub enum Action {
         seen: Generation,
         change: AuthorityChange,
     },
+    /// Keep this record for the next process ([`Keeper::take_note`]), for as long as the host runs.
+    NoteLastHost(Authority),
+    /// Remove that note. If this fails, the proposal that follows must not be made.
+    ForgetLastHost,
     /// Set the gate that acknowledgements and frames pass.
     Gate(Gate),
     /// This host has nothing to do with the VM any more: stop serving and exit.
@@ -191,6 +199,8 @@ pub fn in_order(mut actions: Vec<Action>) -> Vec<Action> {
         | Action::Pause
         | Action::Resume
         | Action::End { .. }
+        | Action::NoteLastHost(_)
+        | Action::ForgetLastHost
         | Action::Propose { .. } => 3,
         Action::Leave => 4,
     });
@@ -202,7 +212,7 @@ pub fn in_order(mut actions: Vec<Action>) -> Vec<Action> {
 pub enum Gate {
     Closed,
     OpenUntil(Instant),
-    /// Level 0: no other host can run the VM.
+    /// No other host can start the VM.
     Open,
 }
 
@@ -244,7 +254,7 @@ impl Guest {
 }
 
 /// The engine. One task owns it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Keeper {
     host: HostId,
     grace: Duration,
@@ -259,6 +269,7 @@ pub struct Keeper {
     /// No pause for want of a lease before this time.
     first_lease_until: Option<Instant>,
     past: Past,
+    last_host: LastHost,
     /// The durable marker: the newest `since` under which a guest was started here.
     started: Generation,
     /// A guest was found without a marker, and no master has named the present record since.
@@ -299,6 +310,7 @@ impl Keeper {
             denied_since: None,
             first_lease_until: None,
             past: Past::Own,
+            last_host: LastHost::new(),
             started,
             unmarked: false,
             guest: Guest::Absent,
@@ -327,6 +339,22 @@ impl Keeper {
         if let Some(until) = lease.until(self.vm.authority.generation).filter(|_| self.heard_master) {
             self.extend_lease(until);
         }
+    }
+
+    /// All members of the pool know that the last host needs no lease.
+    pub fn allow_last_host(&mut self) {
+        self.last_host.allow();
+    }
+
+    /// Takes in the record of [`Action::NoteLastHost`] that an earlier process has left, before [`Event::Attached`] with the same `since`.
+    /// Returns the newest record known, if nobody has proposed a good replica under it.
+    pub fn take_note(&mut self, since: Generation, noted: Authority) -> Option<Generation> {
+        if noted.power != (Power::On { since }) {
+            return None;
+        }
+        self.last_host.inherit(noted.generation);
+        self.adopt_record(noted);
+        self.last_host.holds(&self.vm.authority, self.host).then_some(self.vm.authority.generation)
     }
 
     /// The newest record known.
@@ -371,6 +399,7 @@ impl Keeper {
             }
             Event::Directive { asked_at, lease } => {
                 self.heard_master = true;
+                self.last_host.heard(self.vm.authority.generation);
                 if std::mem::take(&mut self.unmarked) {
                     // The configuration file may have been older than the guest.
                     self.started = self.started.max(self.vm.authority.generation);
@@ -386,7 +415,8 @@ impl Keeper {
                 self.started = self.started.max(known);
                 self.unmarked = since == Generation::NONE;
                 self.wait_for_first_lease(now);
-                self.past = Past::Inherited { first_heard: None };
+                let is_noted = self.last_host.holds(&self.vm.authority, self.host);
+                self.past = if is_noted { Past::Own } else { Past::Inherited { first_heard: None } };
                 self.guest = match paused {
                     Paused::Yes => Guest::Paused { since },
                     Paused::No => Guest::Running { since },
@@ -507,10 +537,21 @@ impl Keeper {
         match self.vm.level {
             // While it moves, too: no other host starts it from its disks before this one has said that it ended.
             Level::Unprotected => false,
+            _ if self.is_last_host() => false,
             Level::Restart | Level::Component | Level::System => {
                 !self.vm.sends_memory() || self.vm.authority.memory.is_none() || self.is_heir()
             }
         }
+    }
+
+    /// A guest that has yet to start needs a lease: a person may have given the VM away since the record was heard.
+    fn is_last_host(&self) -> bool {
+        let is_own = self.vm.level != Level::Unprotected && self.keeps_ordered_guest() && !self.is_heir();
+        is_own && self.last_host.holds(&self.vm.authority, self.host)
+    }
+
+    fn keeps_ordered_guest(&self) -> bool {
+        self.guest.alive_since().is_some() && self.guest.alive_since() == self.ordered_since()
     }
 
     fn note_past(&mut self) {
@@ -547,7 +588,11 @@ impl Keeper {
     }
 
     fn lease_is_valid(&self, now: Instant) -> bool {
-        !self.needs_lease() || self.lease_until.is_some_and(|until| now < until)
+        !self.needs_lease() || self.has_lease(now)
+    }
+
+    fn has_lease(&self, now: Instant) -> bool {
+        self.lease_until.is_some_and(|until| now < until)
     }
 
     fn is_active(&self) -> bool {

@@ -4,9 +4,11 @@ use super::{Action, EndCause, Gate, Guest, Keeper, POWER_DOWN_REPEAT, PROPOSAL_T
 use crate::authority::{AuthorityChange, Origin};
 use crate::ids::{Generation, HostId};
 use crate::time::Instant;
+use crate::vm::Level;
 
 impl Keeper {
     pub(super) fn settle(&mut self, now: Instant, out: &mut Vec<Action>) {
+        self.settle_offer(now);
         self.settle_guest(now, out);
         self.settle_gate(now, out);
         if self.has_no_business_here() {
@@ -18,6 +20,22 @@ impl Keeper {
         }
         self.settle_roles(out);
         self.settle_wishes(now, out);
+        self.settle_note(out);
+    }
+
+    /// The last host needs its lease again from before it proposes a good replica. So it proposes one only while it has a lease.
+    fn settle_offer(&mut self, now: Instant) {
+        let wants_to = self.wishes.keys().any(|wish| matches!(wish, Wish::Good(_, host) if *host != self.host));
+        if wants_to && self.has_lease(now) {
+            self.last_host.offer(self.vm.authority.generation);
+        }
+    }
+
+    fn settle_note(&mut self, out: &mut Vec<Action>) {
+        let record = &self.vm.authority;
+        if self.is_last_host() && self.last_host.note(record.generation) {
+            out.push(Action::NoteLastHost(record.clone()));
+        }
     }
 
     fn has_no_business_here(&self) -> bool {
@@ -120,7 +138,7 @@ impl Keeper {
 
     /// The gate is open for a guest that the newest known record orders, and for the time of the lease.
     fn settle_gate(&mut self, now: Instant, out: &mut Vec<Action>) {
-        let ordered = self.guest.alive_since().is_some() && self.guest.alive_since() == self.ordered_since();
+        let ordered = self.keeps_ordered_guest();
         let ending = matches!(self.guest, Guest::Ending { .. });
         let unknown_past = self.is_heir() && self.vm.hosts.len() > 1;
         let gate = match self.lease_until {
@@ -184,11 +202,17 @@ impl Keeper {
         let ending = matches!(self.guest, Guest::Ending { .. });
         let lives = self.guest.alive_since().is_some() && !ending;
         // A guest that has ended holds nothing back: the standby is kept, because its disks may be the only ones that work.
-        let mut wishes = self.wishes.keys().copied();
+        let may_offer = !self.is_last_host();
+        let mut wishes = self.wishes.keys().copied().filter(|wish| may_offer || !matches!(wish, Wish::Good(..)));
         let first = wishes.find(|wish| lives || !matches!(wish, Wish::StandbyLost(_)));
         let first = self.wish_of_heir().filter(|_| !ending).or(first);
-        let Some(wish) = first.or_else(|| self.wish_without_host_out()) else { return };
+        let first = first.or_else(|| self.wish_without_host_out()).or_else(|| self.wish_of_last_host());
+        let Some(wish) = first else { return };
         let change = self.change_wished(wish);
+        if let Wish::Good(..) = wish {
+            self.last_host.offer(record.generation);
+            out.extend(self.last_host.is_allowed().then_some(Action::ForgetLastHost));
+        }
         self.proposal = Some((record.generation, now));
         out.push(Action::Propose { seen: record.generation, change });
     }
@@ -198,6 +222,16 @@ impl Keeper {
         let runs = matches!(self.guest, Guest::Running { since } if self.ordered_since() == Some(since));
         let counts = |host: &HostId| self.vm.authority.good.values().any(|good| good.contains(host));
         self.vm.host_out.filter(|host| runs && !self.lacks_disks() && counts(host)).map(Wish::StandbyLost)
+    }
+
+    /// A newer record that says nothing new. It makes void what was proposed under the present one.
+    fn wish_of_last_host(&self) -> Option<Wish> {
+        let record = &self.vm.authority;
+        let runs = self.keeps_ordered_guest() && matches!(self.guest, Guest::Running { .. });
+        let is_due =
+            runs && self.vm.level != Level::Unprotected && self.last_host.needs_newer_record(record, self.host);
+        let partner = self.vm.hosts.iter().find(|host| is_due && **host != self.host)?;
+        record.good.keys().next().map(|disk| Wish::Lost(*disk, *partner))
     }
 
     fn lacks_disks(&self) -> bool {
