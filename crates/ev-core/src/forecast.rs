@@ -113,6 +113,8 @@ pub struct After<'a> {
     group: BTreeSet<MemberId>,
     /// The memory of the hosts that have reported it.
     memory_mib: BTreeMap<HostId, u64>,
+    /// The VMs whose Availability Managers know that the last host needs no lease.
+    with_last_hosts: BTreeSet<VmId>,
 }
 
 impl<'a> After<'a> {
@@ -137,13 +139,20 @@ impl<'a> After<'a> {
             Some(left.iter().filter(|(member, paths)| is_reached(member, paths)).map(|(member, _)| *member).collect())
         });
         let group = groups.max_by_key(|group: &BTreeSet<_>| (now.votes_of(group), group.len()));
-        Self { now, failure, group: group.unwrap_or_default(), memory_mib: BTreeMap::new() }
+        let group = group.unwrap_or_default();
+        Self { now, failure, group, memory_mib: BTreeMap::new(), with_last_hosts: BTreeSet::new() }
     }
 
     /// Lets the forecast know how much memory each host has.
     #[must_use]
     pub fn with_memory(self, memory_mib: BTreeMap<HostId, u64>) -> Self {
         Self { memory_mib, ..self }
+    }
+
+    /// Lets the forecast know which VMs need no lease on their last host.
+    #[must_use]
+    pub fn with_last_hosts(self, with_last_hosts: BTreeSet<VmId>) -> Self {
+        Self { with_last_hosts, ..self }
     }
 
     /// What the failure would do to a VM. `None`: the VM is off, and nobody wants it to run.
@@ -238,6 +247,10 @@ impl<'a> After<'a> {
                 .authority
                 .active
                 .is_some_and(|host| now.online.contains(&host) && self.failure != Failure::Host(host));
+        if let Some(last) = self.last_host(vm).filter(|last| !(self.can_decide() && left(last))) {
+            let why = format!("no other host could start it, so {} needs no majority", self.name(last));
+            return ((Fate::Continues, why, None), Some(last));
+        }
         if !self.can_decide() && !needs_no_vote {
             return (self.without_majority(now.votes_of(&self.group)), None);
         }
@@ -265,6 +278,15 @@ impl<'a> After<'a> {
             Takeover::End => ((Fate::Stops, "it was asked to shut down, so it stays off".to_owned(), None), None),
             Takeover::Wait => (self.without_host(vm), None),
         }
+    }
+
+    /// The VM's last host, if that survives the failure. While the other host takes part, its replicas can be proposed as good at any moment.
+    fn last_host(&self, vm: &Vm) -> Option<HostId> {
+        let takes_part = |host: &HostId| self.now.online.contains(host) && !self.now.state.is_at_rest(*host);
+        let last = vm.authority.last_host().filter(|_| self.with_last_hosts.contains(&vm.id))?;
+        let survives = self.now.online.contains(&last) && self.failure != Failure::Host(last);
+        let is_alone = vm.level != Level::Unprotected && !vm.hosts.iter().filter(|host| **host != last).any(takes_part);
+        (survives && is_alone).then_some(last)
     }
 
     fn without_host(&self, vm: &Vm) -> Verdict {
@@ -482,6 +504,23 @@ mod tests {
         assert_eq!(fate(&state, &[H1, H2], Failure::Host(H2)), (Fate::Stops, true));
         state.must(place(1, Level::Unprotected, &[H1]));
         assert_eq!(fate(&state, &[H1, H2], Failure::Host(H2)), (Fate::Continues, false));
+    }
+
+    #[test]
+    fn the_last_host_needs_no_majority_if_its_manager_knows_that_and_the_other_host_is_away() {
+        let (mut state, voters) = (protected(), all());
+        state.start(1, H1, false);
+        let said = |online: &[MemberId], with_rule: &[VmId], failure| {
+            let now = Now { state: &state, voters: &voters, online: &online.iter().copied().collect() };
+            let after = After::new(now, failure).with_last_hosts(with_rule.iter().copied().collect());
+            after.outlook(state.vm(1)).expect("it runs").fate
+        };
+        let (vm, quorum) = (state.vm(1).id, Failure::QuorumServer(QUORUM));
+        assert_eq!(said(&[H1, QUORUM], &[vm], quorum), Fate::Continues);
+        assert_eq!(said(&[H1, QUORUM], &[vm], Failure::Network(MANAGEMENT)), Fate::Continues);
+        assert_eq!(said(&[H1, QUORUM], &[vm], Failure::Host(H1)), Fate::Stops);
+        assert_eq!(said(&[H1, QUORUM], &[], quorum), Fate::Stops);
+        assert_eq!(said(&[H1, H2], &[vm], Failure::Host(H2)), Fate::Stops);
     }
 
     #[test]

@@ -11,8 +11,8 @@ use ev_core::pool::{Command, MemberKind, Outcome, Stamped};
 use ev_core::vm::Desired;
 
 use super::host::Life;
-use super::run::{UNSEEN_MS, revive, step};
-use super::world::{STEP_MS, World};
+use super::run::{UNSEEN_MS, pass, revive};
+use super::world::{VM, World};
 
 /// What fails first. The last one is nothing.
 const FIRST: [Option<Failure>; 8] = [
@@ -90,7 +90,8 @@ pub fn forecast(seed: u64) -> Forecasts {
     let candidates: Vec<Failure> =
         failures(now).into_iter().filter(|failure| !matches!(failure, Failure::Storage(_))).collect();
     let chosen = candidates[usize::try_from(seed).unwrap_or(0) % candidates.len()];
-    let said = After::new(now, chosen).outlook(world.vm()).expect("the guest is to run");
+    let with_rule = BTreeSet::from_iter(world.hosts[master].knows_last_hosts.then_some(VM));
+    let said = After::new(now, chosen).with_last_hosts(with_rule).outlook(world.vm()).expect("the guest is to run");
     let start = start_of(&world);
     fail(&mut world, chosen);
     pass(&mut world, SETTLED_MS);
@@ -134,15 +135,6 @@ fn fail(world: &mut World, failure: Failure) {
         Failure::Network(_) => world.private_cut = true,
         Failure::Management(host) => world.cuts.extend([(0, 1), (index(host), 2)]),
         Failure::Storage(_) | Failure::VmNetwork(..) => panic!("the simulation has no {failure:?}"),
-    }
-}
-
-fn pass(world: &mut World, ms: u64) {
-    let end = world.now_ms + ms;
-    while world.now_ms < end {
-        step(world);
-        world.check();
-        world.now_ms += STEP_MS;
     }
 }
 

@@ -14,6 +14,7 @@ use ev_pool::VoterRole;
 
 use super::alerts::events;
 use super::members::{isolation, networks, upgrade};
+use super::vm::last_host;
 use super::{Call, to_the_end, view};
 use crate::pool::member::Member;
 use crate::pool::{keys, secrets, web};
@@ -87,8 +88,10 @@ fn forecast(call: &Call, now: Now<'_>) -> (Vec<ForecastView>, Vec<NetworkForecas
     let (mut of_members, mut of_networks) = (Vec::new(), Vec::new());
     let memory_of = |host: &pool::Member| Some((host.id, call.member.live.status_of(host.id)?.memory_mib));
     let memory_mib: BTreeMap<_, _> = now.state.hosts().filter_map(memory_of).collect();
+    let with_rule = now.state.vms.values().filter(|vm| last_host::knows_rule(&call.member, now.state, vm));
+    let with_rule: BTreeSet<_> = with_rule.map(|vm| vm.id).collect();
     for failure in failures(now) {
-        let after = After::new(now, failure).with_memory(memory_mib.clone());
+        let after = After::new(now, failure).with_memory(memory_mib.clone()).with_last_hosts(with_rule.clone());
         let vms = now.state.vms.values().filter(|vm| call.sees(now.state, vm.id)).filter_map(|vm| {
             let outlook = networks::with_detour(&call.member, now.state, failure, after.outlook(vm)?);
             let Outlook { fate, why, until, is_less_than_promised, is_cut_off } = outlook;

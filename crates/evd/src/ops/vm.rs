@@ -10,6 +10,7 @@ pub mod firmware;
 pub mod grow_disk;
 pub mod hardware;
 pub mod labels;
+pub mod last_host;
 pub mod new_disks;
 pub mod new_vm;
 pub mod vms;
