@@ -20,7 +20,8 @@
 //! | a lost standby's disks or memory stay | nobody acts at the end: output waits for ever |
 
 use ev_sim::availability::{
-    Deletions, Forecasts, Moves, Summary, deletions, forecast, leaving, moves, power_failure, run,
+    Deletions, Forecasts, Moves, Summary, check_model, deletions, forecast, leaving, moves, power_failure, run,
+    second_fault,
 };
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
@@ -35,7 +36,22 @@ fn never_two_owners_and_always_back() {
             sum.went_on > schedules / 10 && sum.went_on_from_frozen > schedules / 50,
             "too little happens at level 3: {sum:?}"
         );
+        assert!(sum.unleased_steps > 10 * schedules, "too few last hosts lose the majority: {sum:?}");
     }
+}
+
+#[test]
+fn the_guest_of_the_last_host_does_not_notice_that_the_majority_is_lost() {
+    let (schedules, mut restarts) = (schedules(1_000), 0);
+    for_each_seed(schedules, |seed| restarts += second_fault(seed));
+    assert!(restarts > schedules || !all_are_run(), "too few Availability Managers crash: {restarts}");
+}
+
+#[test]
+fn no_order_of_events_lets_the_last_host_run_without_a_lease_while_the_other_replica_can_become_good() {
+    let visited = check_model(9);
+    println!("{visited:?}");
+    assert!(visited.unleased > 100, "the rule is hardly used: {visited:?}");
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //!
 //! Held at every instant (`World::check`):
 //! - never do two guests let something out that nobody confirmed (the lease does its work);
+//! - a host acts without a lease and without a standby only while the newest record names it alone as good;
 //! - a guest is started at most once per `since`, and only by the host that the record names;
 //! - a guest that acts (its gate open) is the one that the record, or a record whose lease still counts, names; or what it lets
 //!   out was confirmed by its standby;
@@ -27,9 +28,11 @@ mod deletions;
 pub(crate) mod first;
 mod forecast;
 mod host;
+mod last_host;
 mod leases;
 mod leaving;
 mod mirror;
+mod model;
 mod moves;
 mod networks;
 mod run;
@@ -37,6 +40,8 @@ pub(crate) mod world;
 
 pub use deletions::{Deletions, deletions};
 pub use forecast::{Forecasts, forecast};
+pub use last_host::second_fault;
 pub use leaving::{Departures, leaving, power_failure};
+pub use model::{Visited, check_model};
 pub use moves::{Moves, moves};
 pub use run::{Summary, run};
