@@ -80,7 +80,7 @@
   });
   const overLost = (backup: Backup) => ({
     name: "Restore without a snapshot",
-    text: `The present content of all disks of ${backup.vm} is lost for good. Choose this if a drive has died.`,
+    text: `The present content of all disks of ${backup.vm} is lost for good. Choose this if a drive has died. If the VM's host does not answer, switch it off first: it may still run the VM.`,
     command: `ev backup-restore ${short(backup)} --over --give-up-present`,
     danger: true,
     act: () => ask(api().POST("/v1/backups/{id}/revert", { params: { path: { id: backup.id }, query: { give_up_present: true } } })),

@@ -73,7 +73,7 @@
       case "revert":
         return vm.hosts.map((host) => ({
           name: `Go back to what ${host} kept`,
-          text: `Use this if the host with the newest disks is lost. The disks return to the state that ${host} kept before its last copy. Everything that was written since is lost.`,
+          text: `Use this if the host with the newest disks is lost. Switch that host off first: it may still run the VM. The disks return to the state that ${host} kept before its last copy. Everything that was written since is lost.`,
           command: `ev vm-revert ${quoted(vm.name)} --host ${quoted(host)} --give-up-newer-writes`,
           danger: true,
           act: () => ask(api().POST("/v1/vms/{vm}/revert", { ...pathOf(vm), body: { host, give_up_newer_writes: true } })),

@@ -116,7 +116,8 @@ fn main() -> anyhow::Result<()> {
                 accept_loss,
                 "first start the hosts that ran last: they bring this quorum server up to date automatically. If they are lost for good, the \
                  newest changes of the pool are lost with them: VMs continue from older disks, and VMs that are newer than this quorum \
-                 server's copy disappear from the pool. If you accept that, add --accept-loss"
+                 server's copy disappear from the pool. A host that is only cut off may still run its VMs, so switch it off. If you \
+                 accept that, add --accept-loss"
             );
             pools::trust(&config, pool.map(ev_core::ids::PoolId))
         }

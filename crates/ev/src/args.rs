@@ -451,8 +451,9 @@ earlier. `ev pool-set --keep-deleted` changes how long they are kept.")]
 
 While a disk is copied to a host, that host keeps the blocks that the copy overwrites.
 If the other host is lost before the copy is complete, this command restores the older
-state from them. The VM must be off (ev vm-force-off). If the other host returns later,
-Evenkeel copies the older state to it.
+state from them. The VM must be off (ev vm-force-off). Switch the other host off first:
+if it is only cut off, it still runs the VM. If it returns later, Evenkeel copies the
+older state to it.
 
 The command also ends the return of a VM to a snapshot (ev snapshot-revert), if all hosts
 with a copy of the snapshot are lost for good. The VM then has the disks of HOST as they are.")]

@@ -33,7 +33,8 @@ struct Arguments {
     /// Configuration file
     #[arg(long, default_value = config::DEFAULT_PATH)]
     config: PathBuf,
-    /// Let this host vote again although its copy of the pool's state may be old, and end. Changes that only lost machines have are lost
+    /// Let this host vote again although its copy of the pool's state may be old, and end. Changes that only lost machines have are lost.
+    /// Switch those hosts off first: one that is only cut off may still run its VMs
     #[arg(long)]
     trust_this_copy: bool,
     /// Print as JSON what this machine lacks to be a host, and end. `ev check` shows it to people

@@ -35,8 +35,8 @@ const STOPPED_ACTION: &str = "do what the message says. Until then, this host sh
 const TOKEN_ACTION: &str = "make a new token (ev token-create), and give it to the programs that use this one";
 const STUCK_ACTION: &str = "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
     automatically";
-const REACH_ACTION: &str = "start that host again. Only if it is lost for good, restore an older state, without the newest \
-    writes: ev vm-revert";
+const REACH_ACTION: &str = "start that host again. If it is only cut off, it may still run the VM. Only if it is lost for good, \
+    switch it off, and restore an older state without the newest writes: ev vm-revert";
 
 impl AlertKind {
     /// What a person should do about it. `object` is the name of the host or VM that the alert is about.

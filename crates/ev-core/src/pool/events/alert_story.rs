@@ -277,7 +277,7 @@ impl<'a> Causes<'a> {
             story.message += &format!(". {} {predicate}", listed(names));
         }
         if by_effect.contains_key(&Effect::Stranded) {
-            story.action += ". Only if it is lost for good, restore an older state: ev vm-revert";
+            story.action += ". Only if it is lost for good, switch it off and restore an older state: ev vm-revert";
         }
     }
 }

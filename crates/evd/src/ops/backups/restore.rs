@@ -23,7 +23,7 @@ use super::orders::unexpected;
 use super::{change, find, refused};
 use crate::errors::refuse;
 use crate::ops::protection::{moves, placement};
-use crate::ops::vm::device_work;
+use crate::ops::vm::{device_work, last_host};
 use crate::ops::{Call, resolve, snapshots};
 
 /// A request whose paths are longer together is refused.
@@ -162,9 +162,11 @@ pub async fn begin_over(call: &Call, id: &str, how: BackupOver) -> Result<Done, 
         );
     };
     let consent = consent(vm, &how)?;
+    let warning = last_host::warning(&call.member, &state, vm);
     if !how.give_up_present && vm.reverting.is_none() {
         snapshots::check_present(call, &state, vm).await.map_err(|error| {
             let message = format!("no snapshot can keep the present state of {}: {}", vm.name, fault_of(error).text);
+            let message = warning.as_ref().map_or(message.clone(), |warning| format!("{message}. {warning}"));
             ApiError::new(ErrorCode::Refused, message)
                 .hint("if that state is lost or not needed, add --give-up-present")
         })?;
@@ -181,6 +183,7 @@ pub async fn begin_over(call: &Call, id: &str, how: BackupOver) -> Result<Done, 
         let only = format!("when the job ends, only {} has the restored data", state.member_name(host));
         notes.push(format!("{only}. ev vm-show {} says when the other host has them too", vm.name));
     }
+    notes.extend(warning);
     Ok(Done { notes, ..done })
 }
 

@@ -24,6 +24,7 @@ use crate::between_hosts::RevertVmHere;
 use crate::errors::{internal, refuse};
 use crate::host::clock::timestamp;
 use crate::ops::vm::ask_am::{ask_am, wrong_answer};
+use crate::ops::vm::last_host;
 use crate::ops::{Call, jobs, resolve};
 use crate::pool::member::Member;
 use crate::remote;
@@ -37,16 +38,18 @@ pub async fn revert(call: &Call, vm: &str, request: Revert) -> Result<Done, ApiE
     let vm = resolve::vm(&state, vm)?;
     let host = resolve::host(&state, &request.host)?;
     check(member, &state, vm, host)?;
+    let warning = last_host::warning(member, &state, vm);
     // If the VM was going back to a snapshot, this host can have the newest state. Then no writes are lost.
     if !request.give_up_newer_writes && !vm.authority.holds_all_good(host.id) {
+        let loss = format!("all that {} has written since the older state on {} would be lost", vm.name, host.name);
         return refuse(
             ErrorCode::Refused,
-            format!("all that {} has written since the older state on {} would be lost", vm.name, host.name),
+            warning.map_or(loss.clone(), |warning| format!("{loss}. {warning}")),
             "start the other host again if that is possible. If it is lost for good, add --give-up-newer-writes",
         );
     }
     let job = jobs::begin(call, vm.id, JobKind::Revert { host: host.id }, None).await?;
-    Ok(Done { notes: Vec::new(), job })
+    Ok(Done { notes: warning.into_iter().collect(), job })
 }
 
 fn check(member: &Member, state: &PoolState, vm: &Vm, host: &PoolMember) -> Result<(), ApiError> {
