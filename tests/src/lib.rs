@@ -49,6 +49,6 @@ pub use rounds::{Protected, Return, Takeover};
 pub use server::Server;
 pub use stream::{Answered, MemoryCount, Stream, StreamFault, StreamReport};
 pub use system::{GoneOn, Level3View, System, SystemView};
-pub use tiny::{BESIDE_LOAD, TinyGuest};
+pub use tiny::{BESIDE_LOAD, TinyGuest, Unhurried};
 pub use wait::eventually;
 pub use watchers::Watchers;

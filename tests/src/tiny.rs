@@ -165,3 +165,23 @@ impl Service for TinyGuest {
         Ok(found.filter(|(number, value)| *value != Some(Some(*number))).map(|(number, _)| number).collect())
     }
 }
+
+/// The service of the tiny guest for a load that lasts for minutes. At full speed, its writes would soon fill the disk.
+#[derive(Debug)]
+pub struct Unhurried(pub TinyGuest);
+
+impl Unhurried {
+    /// At this pace, the writes fill a guest's disk of 256 MiB only after half an hour.
+    const PAUSE: Duration = Duration::from_millis(40);
+}
+
+impl Service for Unhurried {
+    fn write(&mut self, number: u64) -> Result<(), ClientError> {
+        std::thread::sleep(Self::PAUSE);
+        self.0.write(number)
+    }
+
+    fn missing(&mut self, acknowledged: u64) -> Result<Vec<u64>, ClientError> {
+        self.0.missing(acknowledged)
+    }
+}

@@ -26,6 +26,7 @@ mod installation;
 mod isolation;
 mod kvm;
 mod last_copies;
+mod last_host;
 mod leaving;
 mod level1_failover;
 mod level2_failover;

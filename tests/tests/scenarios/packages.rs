@@ -6,15 +6,13 @@ use ev_api::pool::{JoinToken, PoolView};
 use ev_api::vm::{Health, VmView};
 use ev_lab::Network;
 use ev_tests::{
-    ClientError, DebianGuest, Load, Machine, Postgres, Service, Stream, SystemView, TestLab, TinyGuest, TinyImage,
+    DebianGuest, Load, Machine, Postgres, Service, Stream, SystemView, TestLab, TinyGuest, TinyImage, Unhurried,
     eventually, in_client,
 };
 
 const LIMIT: Duration = Duration::from_secs(240);
 /// How often evd is restarted on each host.
 const RESTARTS: u32 = 10;
-/// Pause between two writes. At this pace, they fill a guest's disk of 256 MiB only after half an hour.
-const WRITE_PAUSE: Duration = Duration::from_millis(40);
 /// Makes logind switch the system off, as if somebody had pressed the power button. These machines have no button.
 /// `database_rounds.rs` presses the button of a guest with Debian.
 const LIKE_POWER_BUTTON: &str = "busctl call org.freedesktop.login1 /org/freedesktop/login1 \
@@ -67,20 +65,6 @@ pub fn start_vm(host: &Machine, name: &str, level: u8, arguments: &[String]) {
         host.ok(&format!("ev vm-protect {name} --level {level} --wait"));
     }
     host.ok(&format!("ev vm-start {name}"));
-}
-
-/// The service of the tiny guest for a load that lasts for minutes. At full speed, its writes would soon fill the disk.
-pub struct Unhurried(pub TinyGuest);
-
-impl Service for Unhurried {
-    fn write(&mut self, number: u64) -> Result<(), ClientError> {
-        std::thread::sleep(WRITE_PAUSE);
-        self.0.write(number)
-    }
-
-    fn missing(&mut self, acknowledged: u64) -> Result<Vec<u64>, ClientError> {
-        self.0.missing(acknowledged)
-    }
 }
 
 #[test]

@@ -6,10 +6,10 @@ use ev_api::job::{JobState, JobView};
 use ev_api::pool::{JoinToken, PoolView};
 use ev_api::vm::VmView;
 use ev_lab::Network;
-use ev_tests::{Load, Machine, Service, Stream, TestLab, TinyGuest, TinyImage, eventually, in_client};
+use ev_tests::{Load, Machine, Service, Stream, TestLab, TinyGuest, TinyImage, Unhurried, eventually, in_client};
 use serde_json::Value;
 
-use crate::packages::{Unhurried, install_host, install_pool, start_vm};
+use crate::packages::{install_host, install_pool, start_vm};
 
 const LIMIT: Duration = Duration::from_secs(600);
 const ADDRESSES: [&str; 4] = ["10.10.3.40", "10.10.3.41", "10.10.3.42", "10.10.3.43"];

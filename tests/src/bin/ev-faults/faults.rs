@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use ev_lab::{Direction, DiskKind, Flaw, Lab, LabError, Network, RepairKind};
-use ev_tests::{Far, Pool};
+use ev_tests::{Far, Pool, eventually};
 
 /// One way in which something fails.
 pub struct Fault {
@@ -18,11 +18,13 @@ pub struct Fault {
     pub is_survived_alone: bool,
     /// It lasts for this long at least.
     pub lasts: Duration,
+    /// A first fault, a minute earlier. Only the second one is measured then, and no pool master can tell of it.
+    pub before: Option<Act>,
     pub begin: Act,
     pub end: Act,
 }
 
-type Act = fn(&Lab, &Sides) -> Result<(), LabError>;
+pub type Act = fn(&Lab, &Sides) -> Result<(), LabError>;
 
 /// The hosts of the guest when the fault begins.
 pub struct Sides {
@@ -43,9 +45,12 @@ const BASE: Fault = Fault {
     alerts: &[],
     is_survived_alone: true,
     lasts: Duration::from_secs(5),
+    before: None,
     begin: |_, _| Ok(()),
     end: |_, _| Ok(()),
 };
+
+const SECOND: Fault = Fault { levels: ALL, lasts: Duration::from_secs(300), ..BASE };
 
 /// In the order of the table.
 pub const FAULTS: &[Fault] = &[
@@ -255,7 +260,52 @@ pub const FAULTS: &[Fault] = &[
         begin: |lab, sides| lab.kill_program(&sides.other, "ev-am").map(drop),
         ..BASE
     },
+    Fault {
+        name: "the other host is dead, and then the quorum server fails for 5 minutes",
+        alerts: &["host-down"],
+        before: Some(|lab, sides| lab.kill(&sides.other)),
+        begin: |lab, _| lab.kill(QUORUM_SERVER),
+        end: |lab, sides| lab.start(QUORUM_SERVER).and_then(|()| lab.start(&sides.other)),
+        ..SECOND
+    },
+    Fault {
+        name: "the other host is dead, and then the management network fails for 5 minutes",
+        alerts: &["host-down"],
+        before: Some(|lab, sides| lab.kill(&sides.other)),
+        begin: |lab, sides| lab.unplug(&sides.active, Network::Management),
+        end: |lab, sides| lab.start(&sides.other).and_then(|()| lab.plug(&sides.active, Network::Management)),
+        ..SECOND
+    },
+    Fault {
+        name: "the other host is in maintenance, and then the quorum server fails for 5 minutes",
+        alerts: &["host-out-of-service"],
+        before: Some(begin_maintenance),
+        begin: |lab, _| lab.kill(QUORUM_SERVER),
+        end: |lab, sides| end_maintenance(lab, sides).and_then(|()| lab.start(QUORUM_SERVER)),
+        ..SECOND
+    },
+    Fault {
+        name: "the other host is in maintenance, and then the management network fails for 5 minutes",
+        alerts: &["host-out-of-service"],
+        before: Some(begin_maintenance),
+        begin: |lab, sides| lab.unplug(&sides.active, Network::Management),
+        end: |lab, sides| lab.plug(&sides.active, Network::Management).and_then(|()| end_maintenance(lab, sides)),
+        ..SECOND
+    },
 ];
+
+/// The other host leaves service, and is switched off.
+fn begin_maintenance(lab: &Lab, sides: &Sides) -> Result<(), LabError> {
+    Pool::of(lab).ok(&sides.active, &["host-maintenance", &sides.other, "--yes", "--wait"]);
+    lab.kill(&sides.other)
+}
+
+fn end_maintenance(lab: &Lab, sides: &Sides) -> Result<(), LabError> {
+    lab.start(&sides.other)?;
+    let end = || Pool::of(lab).ev(&sides.active, &["host-maintenance", &sides.other, "--end"]);
+    eventually("the end of the maintenance", Duration::from_secs(120), end);
+    Ok(())
+}
 
 impl Sides {
     fn both(&self) -> impl Iterator<Item = &str> {

@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use ev_api::event::AlertView;
-use ev_lab::{Lab, PowerState};
+use ev_lab::PowerState;
 use ev_tests::{
-    Load, LoadReport, Pool, Protected, Service, System, TestLab, TinyGuest, TinyImage, eventually, in_client,
+    Load, LoadReport, Pool, Protected, Service, System, TestLab, TinyGuest, TinyImage, Unhurried, eventually, in_client,
 };
 use serde::Serialize;
 
-use crate::faults::{Fault, QUORUM_SERVER, Sides};
+use crate::faults::{Act, Fault, QUORUM_SERVER, Sides};
 
 const LIMIT: Duration = Duration::from_secs(180);
 /// Writes that must be acknowledged before the fault, during it, and after it.
@@ -18,6 +18,8 @@ const WRITES: u64 = 20;
 /// The guest's disk has room for three times as many writes. The rest is for the next fault.
 const WRITES_BEFORE_FAULT_MAX: u64 = 16_384;
 const VM: &str = "tiny";
+/// Between a first fault and the second one.
+const BETWEEN_FAULTS: Duration = Duration::from_secs(60);
 
 /// A row of the table.
 #[derive(Debug, Serialize)]
@@ -82,21 +84,11 @@ impl<'a> Guest<'a> {
     pub fn suffer(&mut self, fault: &Fault) -> Row {
         let sides = self.whole();
         let newest = self.pool.newest_event(&sides.other);
-        let load = Load::start(self.lab, self.seen.acknowledged, || TinyGuest::connect(TinyImage::ADDRESS));
-        load.wait_for_more(WRITES, LIMIT);
-        let lab: &Lab = self.lab;
-        (fault.begin)(lab, &sides).expect("the lab can do it");
-        std::thread::sleep(fault.lasts);
-        if fault.is_survived_alone {
-            load.wait_for_more(WRITES, LIMIT);
-        }
-        let told = (!fault.alerts.is_empty()).then(|| self.alert_of(fault, &sides));
+        let (told, gap) = match fault.before {
+            Some(first) => self.second_fault(first, fault, &sides),
+            None => self.only_fault(fault, &sides),
+        };
         let told = told.map(|alert| (sides.without_names(&alert.title), sides.without_names(&alert.action)));
-        (fault.end)(lab, &sides).expect("the lab can do it");
-        load.wait_for_more(WRITES, LIMIT);
-        self.whole();
-        load.wait_for_more(WRITES, LIMIT);
-        self.seen = load.stop();
         let lost = in_client(self.lab, || {
             eventually("the guest to answer", LIMIT, || {
                 TinyGuest::connect(TinyImage::ADDRESS)?.missing(self.seen.acknowledged)
@@ -105,8 +97,50 @@ impl<'a> Guest<'a> {
         let first = self.pool.first_alert_after(&sides.other, newest);
         let false_alert = first.filter(|kind| !fault.alerts.contains(&kind.as_str()));
         let ok = lost.is_empty() && false_alert.is_none();
-        let stood_still_s = (self.seen.longest_gap.as_secs_f64() * 10.0).round() / 10.0;
+        let stood_still_s = (gap.as_secs_f64() * 10.0).round() / 10.0;
         Row { fault: fault.name, level: self.level, stood_still_s, lost: Some(lost.len()), told, false_alert, ok }
+    }
+
+    /// Returns the alert, and the longest gap from before the fault until redundancy is back.
+    fn only_fault(&mut self, fault: &Fault, sides: &Sides) -> (Option<AlertView>, Duration) {
+        let load = Load::start(self.lab, self.seen.acknowledged, || TinyGuest::connect(TinyImage::ADDRESS));
+        load.wait_for_more(WRITES, LIMIT);
+        self.endure(fault, sides, &load);
+        let told = (!fault.alerts.is_empty()).then(|| self.alert_of(fault, sides));
+        self.recover(fault, sides, load);
+        (told, self.seen.longest_gap)
+    }
+
+    /// Returns the alert of the first fault, and the longest gap during the second one.
+    fn second_fault(&mut self, first: Act, fault: &Fault, sides: &Sides) -> (Option<AlertView>, Duration) {
+        let lab = self.lab;
+        let start = |number| Load::start(lab, number, || TinyGuest::connect(TinyImage::ADDRESS).map(Unhurried));
+        let load = start(self.seen.acknowledged);
+        first(lab, sides).expect("the lab can do it");
+        std::thread::sleep(BETWEEN_FAULTS);
+        let told = self.alert_of(fault, sides);
+        let load = start(load.stop().acknowledged);
+        load.wait_for_more(WRITES, LIMIT);
+        self.endure(fault, sides, &load);
+        let during = load.stop();
+        self.recover(fault, sides, start(during.acknowledged));
+        (Some(told), during.longest_gap)
+    }
+
+    fn endure(&self, fault: &Fault, sides: &Sides, load: &Load) {
+        (fault.begin)(self.lab, sides).expect("the lab can do it");
+        std::thread::sleep(fault.lasts);
+        if fault.is_survived_alone {
+            load.wait_for_more(WRITES, LIMIT);
+        }
+    }
+
+    fn recover(&mut self, fault: &Fault, sides: &Sides, load: Load) {
+        (fault.end)(self.lab, sides).expect("the lab can do it");
+        load.wait_for_more(WRITES, LIMIT);
+        self.whole();
+        load.wait_for_more(WRITES, LIMIT);
+        self.seen = load.stop();
     }
 
     /// Waits until a host that is switched on shows the alert that names the cause.
