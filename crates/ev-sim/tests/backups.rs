@@ -24,3 +24,8 @@ fn good_backups_restore_and_a_failed_restore_leaves_a_vm_that_starts() {
 fn the_same_holds_in_100_000_schedules() {
     backups_keep_their_promises(100_000);
 }
+
+#[test]
+fn a_surplus_copy_that_is_sealed_after_the_listing_is_deleted_as_remains() {
+    assert!(run(1_798_572_639_066_282).remains > 0);
+}
