@@ -54,22 +54,31 @@ pub(crate) fn name_of(metadata: &Metadata, path: &Path, host: HostId) -> Result<
     let number = format!("{}:{}", libc::major(metadata.rdev()), libc::minor(metadata.rdev()));
     let folder = fs::canonicalize(Path::new(DEVICES).join(number))
         .map_err(|source| NameError::Io { path: path.to_owned(), source })?;
-    let name = name_on(&folder, host).ok_or_else(|| NameError::Nameless { path: path.to_owned() })?;
-    Ok(Some(name))
+    let name = name_on(&folder, host).map_err(|source| NameError::Io { path: path.to_owned(), source })?;
+    name.map(Some).ok_or_else(|| NameError::Nameless { path: path.to_owned() })
 }
 
 /// The nodes in `/dev` of all block devices that have this name.
+///
+/// # Errors
+/// None has it, but the name of some device could not be read.
 pub(crate) fn nodes_of(name: &str, host: HostId) -> io::Result<Vec<PathBuf>> {
-    let mut nodes = Vec::new();
-    for entry in fs::read_dir(DEVICES)? {
+    nodes_in(Path::new(DEVICES), name, host)
+}
+
+fn nodes_in(devices: &Path, name: &str, host: HostId) -> io::Result<Vec<PathBuf>> {
+    let (mut nodes, mut unknown) = (Vec::new(), None);
+    for entry in fs::read_dir(devices)? {
         // A device can vanish meanwhile.
         let Ok(folder) = fs::canonicalize(entry?.path()) else { continue };
-        if name_on(&folder, host).as_deref() == Some(name) {
-            nodes.extend(node_of(&folder));
+        match name_on(&folder, host) {
+            Ok(found) if found.as_deref() == Some(name) => nodes.extend(node_of(&folder)),
+            Ok(_) => {}
+            Err(error) => unknown = Some(error),
         }
     }
     nodes.sort();
-    Ok(nodes)
+    unknown.filter(|_| nodes.is_empty()).map_or(Ok(nodes), Err)
 }
 
 fn node_of(folder: &Path) -> Option<PathBuf> {
@@ -81,10 +90,9 @@ fn node_of(folder: &Path) -> Option<PathBuf> {
     })
 }
 
-fn name_on(folder: &Path, host: HostId) -> Option<String> {
-    let own = name_in(folder)?;
-    let is_worldwide = WORLDWIDE.iter().any(|start| own.starts_with(start));
-    Some(if is_worldwide { own } else { format!("{own} (host {host})") })
+fn name_on(folder: &Path, host: HostId) -> io::Result<Option<String>> {
+    let is_worldwide = |own: &str| WORLDWIDE.iter().any(|start| own.starts_with(start));
+    Ok(name_in(folder)?.map(|own| if is_worldwide(&own) { own } else { format!("{own} (host {host})") }))
 }
 
 /// Whether two names mean the same file or device. Some file systems, such as exFAT, number their files differently each time they are mounted.
@@ -98,15 +106,26 @@ fn made_at(name: &str) -> Option<&str> {
     Some(name.strip_prefix(FILE)?.split_once(", made at ")?.1)
 }
 
-fn name_in(folder: &Path) -> Option<String> {
-    let read = |file: &str| {
-        let text = fs::read_to_string(folder.join(file)).ok()?;
-        Some(text.trim().to_owned()).filter(|text| !text.is_empty())
-    };
-    if let Some(number) = read("partition") {
-        return Some(format!("{}, partition {number}", name_in(folder.parent()?)?));
+fn name_in(folder: &Path) -> io::Result<Option<String>> {
+    if let Some((number, drive)) = attribute(folder, "partition")?.zip(folder.parent()) {
+        return Ok(name_in(drive)?.map(|drive| format!("{drive}, partition {number}")));
     }
-    ["dm/uuid", "wwid", "device/wwid", "serial", "loop/backing_file"].into_iter().find_map(read)
+    let files = ["dm/uuid", "wwid", "device/wwid", "serial", "loop/backing_file"];
+    files.into_iter().find_map(|file| attribute(folder, file).transpose()).transpose()
+}
+
+/// `None`: the device has no such attribute.
+fn attribute(folder: &Path, file: &str) -> io::Result<Option<String>> {
+    let path = folder.join(file);
+    // A SCSI drive without an identity has the file, and answers ENXIO or EINVAL (`scsi_vpd_lun_id`).
+    let has_none = |code| [libc::ENOENT, libc::ENODEV, libc::ENXIO, libc::EINVAL].contains(&code);
+    match fs::read(&path) {
+        Ok(bytes) => {
+            Ok(String::from_utf8(bytes).ok().map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()))
+        }
+        Err(error) if error.raw_os_error().is_some_and(has_none) => Ok(None),
+        Err(error) => Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))),
+    }
 }
 
 #[cfg(test)]
@@ -118,12 +137,25 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let drive = folder.path().join("sda");
         fs::create_dir_all(drive.join("sda2")).unwrap();
-        assert_eq!(name_in(&drive), None);
+        assert_eq!(name_in(&drive).unwrap(), None);
         fs::create_dir(drive.join("device")).unwrap();
         fs::write(drive.join("device/wwid"), "naa.5000c500a1b2c3d4\n").unwrap();
         fs::write(drive.join("sda2/partition"), "2\n").unwrap();
-        assert_eq!(name_in(&drive).unwrap(), "naa.5000c500a1b2c3d4");
-        assert_eq!(name_in(&drive.join("sda2")).unwrap(), "naa.5000c500a1b2c3d4, partition 2");
+        assert_eq!(name_in(&drive).unwrap().unwrap(), "naa.5000c500a1b2c3d4");
+        assert_eq!(name_in(&drive.join("sda2")).unwrap().unwrap(), "naa.5000c500a1b2c3d4, partition 2");
+    }
+
+    #[test]
+    fn a_drive_is_not_called_absent_while_the_name_of_a_device_can_not_be_read() {
+        let (devices, host) = (tempfile::tempdir().unwrap(), ev_types::ids::MemberId(1));
+        fs::create_dir(devices.path().join("8:0")).unwrap();
+        fs::write(devices.path().join("8:0/wwid"), "naa.1\n").unwrap();
+        fs::write(devices.path().join("8:0/uevent"), "DEVNAME=sda\n").unwrap();
+        assert_eq!(nodes_in(devices.path(), "naa.2", host).unwrap(), Vec::<PathBuf>::new());
+        // To read a folder fails also for root.
+        fs::create_dir_all(devices.path().join("8:16/wwid")).unwrap();
+        assert!(nodes_in(devices.path(), "naa.2", host).unwrap_err().to_string().contains("8:16/wwid"));
+        assert_eq!(nodes_in(devices.path(), "naa.1", host).unwrap(), [PathBuf::from("/dev/sda")]);
     }
 
     #[test]

@@ -45,7 +45,7 @@ fn new_owner(state: &PoolState, folder: &Path, config: &AmConfig) -> Option<Stri
             return None;
         };
         let metadata = files::metadata(folder, place);
-        (metadata.exists() && replaced::undo_file(folder, place).exists()).then(|| {
+        (may_exist(&metadata) && may_exist(&replaced::undo_file(folder, place))).then(|| {
             format!(
                 "a copy for the VM {} had begun to overwrite {}, and this host still keeps the old data. It is not put back, \
                  because the drive belongs to {vm} now. To give up the old data: rm {}",
@@ -55,6 +55,10 @@ fn new_owner(state: &PoolState, folder: &Path, config: &AmConfig) -> Option<Stri
             )
         })
     })
+}
+
+fn may_exist(path: &Path) -> bool {
+    path.try_exists().unwrap_or(true)
 }
 
 impl Work {
@@ -109,6 +113,15 @@ impl Work {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_can_not_be_looked_at_may_exist() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("undo");
+        assert!(!may_exist(&path));
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert!(may_exist(&path));
+    }
 
     #[test]
     fn attempts_to_restore_old_data_to_a_missing_drive_become_rare_but_do_not_end() {
