@@ -1,6 +1,7 @@
 //! VMs: made, listed, shown, deleted, told to run or stop.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use ev_api::history::{HistoryPart, HistoryView};
 use ev_api::vm::{CreatedVm, DesiredChange, DesiredState, DiskView, Done, VmCreate, VmView};
@@ -22,6 +23,9 @@ use crate::ops::protection::{placement, reserve};
 use crate::ops::transfer::images;
 use crate::ops::{Call, jobs, resolve, view};
 use crate::pool::member::Member;
+
+/// Longest wait for a host that has not reported its memory yet.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {
     let member = &call.member;
@@ -85,7 +89,10 @@ pub async fn create(call: &Call, request: VmCreate) -> Result<CreatedVm, ApiErro
         None => placement::home(member, &state)?.clone(),
     };
     let status = match member.live.status_of(home.id) {
-        None if member.is_online(home.id) => crate::remote::ask(member, &home, ShowStatus {}).await.ok(),
+        None if member.is_online(home.id) => {
+            let asked = tokio::time::timeout(STATUS_TIMEOUT, crate::remote::ask(member, &home, ShowStatus {}));
+            asked.await.ok().and_then(Result::ok)
+        }
         known => known,
     };
     // Other VMs may be off when this one runs.
