@@ -26,17 +26,14 @@ pub(crate) fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// The lines of a file. A last one without an end was being written when the power failed: it is left out.
-pub(crate) fn lines(path: &Path) -> io::Result<Vec<String>> {
+pub(crate) fn lines(path: &Path) -> io::Result<impl Iterator<Item = io::Result<String>>> {
     let mut reader = BufReader::new(File::open(path)?);
-    let mut lines = Vec::new();
-    loop {
-        let mut line = String::new();
-        if reader.read_line(&mut line)? == 0 || !line.ends_with('\n') {
-            return Ok(lines);
-        }
-        line.pop();
-        lines.push(line);
-    }
+    Ok(std::iter::from_fn(move || {
+        let mut line = Vec::new();
+        let read = reader.read_until(b'\n', &mut line).map(|_| line.pop() == Some(b'\n'));
+        let text = || String::from_utf8(line).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error));
+        read.and_then(|is_whole| is_whole.then(text).transpose()).transpose()
+    }))
 }
 
 /// Appends to the trail.
@@ -55,13 +52,16 @@ impl Writer {
         let newest = files(folder)?.pop();
         let mut writer = Self { folder: folder.to_owned(), number: 0, hash: hash(""), newest, open: None };
         for path in files(folder)?.iter().rev() {
-            let whole = lines(path)?;
-            let bytes = u64::try_from(whole.iter().map(|line| line.len() + 1).sum::<usize>()).unwrap_or(u64::MAX);
+            let (mut bytes, mut last) = (0, None);
+            for line in lines(path)? {
+                bytes += last.insert(line?).len() + 1;
+            }
+            let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
             // What a power failure has cut off would spoil the next line.
             if fs::metadata(path)?.len() > bytes {
                 OpenOptions::new().write(true).open(path)?.set_len(bytes)?;
             }
-            if let Some(last) = whole.last() {
+            if let Some(last) = &last {
                 writer.hash = hash(last);
                 writer.number = serde_json::from_str::<Record>(last).map_or(0, |record| record.number);
                 break;

@@ -6,6 +6,7 @@
 //! Each line has the hash of the one before, so a line that was changed, taken out or put in is found ([`verify`]). The pool state keeps the hash of
 //! the newest line, so that the end can't be cut off either.
 
+mod failures;
 mod file;
 mod trail;
 mod verify;
@@ -16,6 +17,11 @@ use serde::{Deserialize, Serialize};
 pub use file::{BYTES_MAX, MONTHS_MAX};
 pub use trail::{Mark, Trail};
 pub use verify::{Broken, newest, verify};
+
+/// The outcome of a request that was carried out.
+pub const DONE: &str = "done";
+/// Each text of a record is cut to this length, because callers choose much of it.
+pub const TEXT_BYTES_MAX: usize = 256;
 
 /// What somebody did, or tried to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,12 +39,24 @@ pub struct Deed {
     pub object: String,
     /// `done`, or why not.
     pub outcome: String,
-    /// The caller was not let in or lacked a right. Many of these become one line.
+    /// The caller was not let in or lacked a right.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub refused: bool,
     /// How many more like this one there were since the last line about them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub more: Option<u64>,
+}
+
+impl Deed {
+    fn cut(mut self) -> Self {
+        for text in [&mut self.by, &mut self.action, &mut self.object, &mut self.outcome] {
+            // JSON needs up to six bytes for a control character.
+            let is_long = text.len() > TEXT_BYTES_MAX;
+            *text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].replace(char::is_control, " ");
+            text.extend(is_long.then_some('…'));
+        }
+        self
+    }
 }
 
 /// A line of the trail.

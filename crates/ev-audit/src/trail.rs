@@ -1,6 +1,5 @@
 //! Takes what is to be written, without ever making a request wait.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
@@ -9,13 +8,12 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 
-use crate::Deed;
+use crate::failures::{Failures, MERGED_FOR};
 use crate::file::Writer;
+use crate::{DONE, Deed};
 
 /// Most deeds that wait to be written. The trail says how many more there were.
 const WAITING_MAX: usize = 4_096;
-/// Of refusals for the same reason, one line is written in this time.
-const REFUSALS_EVERY: Duration = Duration::from_secs(60);
 /// A power failure can cost the records of this time.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 /// Between two attempts to open a trail that can't be used.
@@ -55,7 +53,7 @@ impl Trail {
             folder: folder.to_owned(),
             writer: None,
             shared: Arc::clone(&shared),
-            refusals: BTreeMap::new(),
+            failures: Failures::default(),
             copies,
         };
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || task.run(&waiting))?;
@@ -63,7 +61,7 @@ impl Trail {
     }
 
     pub fn note(&self, deed: Deed) {
-        match self.deeds.try_send(deed) {
+        match self.deeds.try_send(deed.cut()) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => lock(&self.shared).lost += 1,
         }
@@ -91,18 +89,11 @@ fn lock(shared: &Mutex<Shared>) -> std::sync::MutexGuard<'_, Shared> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Refusals for one reason.
-struct Refusals {
-    written: Instant,
-    more: u64,
-    last: Deed,
-}
-
 struct Task {
     folder: PathBuf,
     writer: Option<Writer>,
     shared: Arc<Mutex<Shared>>,
-    refusals: BTreeMap<(String, String), Refusals>,
+    failures: Failures,
     copies: Option<SyncSender<(u64, Deed)>>,
 }
 
@@ -111,12 +102,12 @@ impl Task {
         let mut synced = Instant::now();
         loop {
             match waiting.recv_timeout(SYNC_EVERY) {
-                Ok(deed) if deed.refused => self.refused(deed),
+                Ok(deed) if deed.outcome != DONE => self.failed(deed),
                 Ok(deed) => self.write(deed),
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return self.tell_refusals(Duration::ZERO),
+                Err(RecvTimeoutError::Disconnected) => return self.write_merged(Duration::ZERO),
             }
-            self.tell_refusals(REFUSALS_EVERY);
+            self.write_merged(MERGED_FOR);
             if synced.elapsed() >= SYNC_EVERY {
                 self.sync();
                 synced = Instant::now();
@@ -131,27 +122,15 @@ impl Task {
         }
     }
 
-    fn refused(&mut self, deed: Deed) {
-        let reason = (deed.action.clone(), deed.outcome.clone());
-        if let Some(known) = self.refusals.get_mut(&reason) {
-            (known.more, known.last) = (known.more + 1, deed);
-            return;
+    fn failed(&mut self, deed: Deed) {
+        if let Some(deed) = self.failures.note(Instant::now(), deed) {
+            self.write(deed);
         }
-        self.refusals.insert(reason, Refusals { written: Instant::now(), more: 0, last: deed.clone() });
-        self.write(deed);
     }
 
-    fn tell_refusals(&mut self, after: Duration) {
-        let due: Vec<_> = self
-            .refusals
-            .iter()
-            .filter(|(_, known)| known.written.elapsed() >= after)
-            .map(|(key, _)| key.clone())
-            .collect();
-        for key in due {
-            if let Some(Refusals { more: more @ 1.., last, .. }) = self.refusals.remove(&key) {
-                self.write(Deed { more: Some(more - 1).filter(|more| *more > 0), ..last });
-            }
+    fn write_merged(&mut self, after: Duration) {
+        for deed in self.failures.due(Instant::now(), after) {
+            self.write(deed);
         }
     }
 

@@ -30,8 +30,8 @@ pub fn verify(folder: &Path, marks: &[Mark]) -> Result<u64, Broken> {
     let mut open: Vec<&Mark> = marks.iter().collect();
     for path in files(folder)? {
         let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        for (at, text) in lines(&path)?.iter().enumerate() {
-            let (file, line) = (|| file.clone(), at + 1);
+        for (at, text) in lines(&path)?.enumerate() {
+            let (file, line, text) = (|| file.clone(), at + 1, &text?);
             let record: Record = serde_json::from_str(text).map_err(|_| Broken::Unreadable { file: file(), line })?;
             let follows = |(number, hash): &(u64, String)| record.number == number + 1 && record.before == *hash;
             if before.as_ref().is_some_and(|before| !follows(before)) {
@@ -58,9 +58,12 @@ pub fn verify(folder: &Path, marks: &[Mark]) -> Result<u64, Broken> {
 pub fn newest(folder: &Path, count: usize) -> io::Result<Vec<Record>> {
     let mut newest = VecDeque::new();
     for path in files(folder)?.iter().rev() {
-        for text in lines(path)?.iter().rev().take(count - newest.len()) {
-            newest.extend(serde_json::from_str::<Record>(text));
+        let mut last = VecDeque::new();
+        for text in lines(path)? {
+            last.push_back(text?);
+            last.drain(..last.len().saturating_sub(count - newest.len()));
         }
+        newest.extend(last.iter().rev().filter_map(|text| serde_json::from_str::<Record>(text).ok()));
         if newest.len() >= count {
             break;
         }

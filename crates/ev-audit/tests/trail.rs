@@ -112,3 +112,23 @@ fn four_thousand_refusals_are_two_records() {
         std::thread::sleep(PAUSE);
     }
 }
+
+#[test]
+fn a_name_of_a_megabyte_takes_less_than_a_kilobyte() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::start(folder.path(), None).unwrap();
+    let name = format!("x{}", "ä\u{1}".repeat(350_000));
+    trail.note(Deed { outcome: format!("there is no VM {name}"), ..deed("2026-12-01T00:00Z", &name, false) });
+    wait(&trail, 1);
+    assert!(fs::metadata(folder.path().join("2026-12.jsonl")).unwrap().len() < 1_000);
+    let object = newest(folder.path(), 1).unwrap().remove(0).deed.object;
+    assert!(object.starts_with("xä ä") && object.ends_with('…'), "{object}");
+}
+
+#[test]
+fn a_line_that_is_cut_off_inside_a_letter_does_not_stop_the_trail() {
+    let (folder, _) = trail();
+    let path = folder.path().join("2026-12.jsonl");
+    fs::write(&path, [fs::read(&path).unwrap(), b"{\"by\":\"\xc3".to_vec()].concat()).unwrap();
+    assert_eq!(verify(folder.path(), &[]).unwrap(), 3);
+}

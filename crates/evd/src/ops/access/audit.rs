@@ -30,7 +30,7 @@ pub fn note(
         from: from.map(|from| from.to_string()),
         action: action.to_owned(),
         object: object.to_owned(),
-        outcome: outcome.map_or_else(|error| error.message.clone(), |()| "done".to_owned()),
+        outcome: outcome.map_or_else(|error| error.message.clone(), |()| ev_audit::DONE.to_owned()),
         refused,
         more: None,
     });
