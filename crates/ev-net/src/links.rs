@@ -152,6 +152,11 @@ impl Links {
             // then look like one of the system, and its uplink could not be changed any more.
             quiet_ipv6(name);
         }
+        // An earlier release can have made the bridge.
+        let is_own = made || ip_setting(&ipv6_switch(name)).is_some_and(|value| value != 0);
+        if is_own && ipv4_guards(name).next().is_some() && self.address_of(name).await?.is_none() {
+            quiet_ipv4(name);
+        }
         let settings = LinkUnspec::new_with_index(bridge.index).mtu(mtu).up();
         self.configure(settings, name).await?;
         Ok(made)
@@ -382,6 +387,29 @@ pub(crate) fn not_made(
             LinksError::NoModule { makes, module }
         }
         other => kernel(Action::Create, &name)(other),
+    }
+}
+
+fn ip_setting(path: &str) -> Option<u8> {
+    std::fs::read_to_string(path).ok()?.trim().parse().ok()
+}
+
+/// The settings of an interface that are still off, each with the value that keeps IPv4 away from the host.
+///
+/// On an interface without an address, Linux drops each packet if the reverse path is filtered at all (`__fib_validate_source`).
+/// Both values do no harm if somebody gives the interface an address later.
+fn ipv4_guards(name: &str) -> impl Iterator<Item = (String, &'static str)> {
+    let guards = [("rp_filter", "2"), ("arp_ignore", "1")];
+    let guards = guards.map(|(setting, value)| (format!("/proc/sys/net/ipv4/conf/{name}/{setting}"), value));
+    guards.into_iter().filter(|(path, _)| ip_setting(path) == Some(0))
+}
+
+/// Otherwise the host would answer ARP for all its addresses on a bridge of guests, and take their packets.
+fn quiet_ipv4(name: &str) {
+    for (path, value) in ipv4_guards(name) {
+        if let Err(error) = std::fs::write(&path, value) {
+            tracing::debug!(path, %error, "could not keep IPv4 of this bridge from the host; guests may reach it");
+        }
     }
 }
 

@@ -1,5 +1,9 @@
 //! Tests bridges, uplinks, TAP devices and the watch over interfaces, in a network namespace.
 
+use std::fs::File;
+use std::net::UdpSocket;
+use std::process::Command;
+
 use ev_net::{LinkState, LinkWatch, Links, LinksError, Tap, TapError};
 use ev_types::ids::MacAddress;
 
@@ -49,6 +53,45 @@ fn a_router_in_the_guests_network_can_not_give_the_host_an_address_on_a_new_brid
         ip("link add system type bridge");
         links.ensure_bridge("system", 1500).await.unwrap();
         ip("address add 2001:db8::1/64 dev system nodad");
+    });
+}
+
+/// Whether a datagram from a machine on the bridge reaches an address that the host has on another interface.
+fn reaches_host(bridge: &str, host: &UdpSocket) -> bool {
+    let script = format!(
+        "ip link add guest type veth peer name port netns /proc/self/fd/0; ip address add 192.0.2.9/24 dev guest; ip link set guest up; \
+         nsenter --net=/proc/self/fd/0 ip link set port master {bridge} up; \
+         for mac in '' ff:ff:ff:ff:ff:ff; do \
+           [ -z \"$mac\" ] || ip neighbour replace 192.0.2.1 lladdr $mac dev guest; \
+           for _ in 1 2 3 4 5 6; do echo hello >/dev/udp/192.0.2.1/7414; sleep 0.25; done; \
+         done; ip link del guest"
+    );
+    let namespace = File::open("/proc/thread-self/ns/net").unwrap();
+    let sent = Command::new("unshare").args(["--net", "bash", "-ec", &script]).stdin(namespace).status().unwrap();
+    assert!(sent.success());
+    std::iter::from_fn(|| host.recv(&mut [0; 16]).ok()).count() > 0
+}
+
+#[test]
+fn a_guest_does_not_reach_the_hosts_addresses_through_a_bridge_of_the_pool() {
+    in_namespace(|| async {
+        let links = Links::open().unwrap();
+        for interface in ["all", "default"] {
+            std::fs::write(format!("/proc/sys/net/ipv4/conf/{interface}/rp_filter"), "0").unwrap();
+        }
+        ip("link add private type veth peer name other");
+        ip("address add 192.0.2.1/24 dev private");
+        ["lo", "private", "other"].iter().for_each(|link| drop(ip(&format!("link set {link} up"))));
+        let host = UdpSocket::bind("192.0.2.1:7414").unwrap();
+        host.set_nonblocking(true).unwrap();
+        for bridge in ["system", "earlier"] {
+            ip(&format!("link add {bridge} type bridge"));
+        }
+        std::fs::write("/proc/sys/net/ipv6/conf/earlier/disable_ipv6", "1").unwrap();
+        for (bridge, is_reached) in [("system", true), ("guests", false), ("earlier", false)] {
+            links.ensure_bridge(bridge, 1500).await.unwrap();
+            assert_eq!(reaches_host(bridge, &host), is_reached, "{bridge}");
+        }
     });
 }
 
