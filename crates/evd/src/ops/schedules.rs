@@ -1,6 +1,7 @@
 //! Lists, adds, changes and removes schedules. `background::schedules` runs them.
 
 mod settings;
+mod zones;
 
 use ev_api::schedule::{ScheduleSettings, ScheduleView};
 use ev_api::vm::Done;
@@ -20,7 +21,7 @@ const NO_VM: &str = "no VM belongs to this schedule now, so it does nothing";
 
 /// A host that does not know the time zone uses UTC, because a run at another hour is better than none.
 pub fn zone(plan: &Plan) -> TimeZone {
-    TimeZone::get(&plan.timing.zone).unwrap_or(TimeZone::UTC)
+    zones::find(&plan.timing.zone).unwrap_or(TimeZone::UTC)
 }
 
 pub fn list(call: &Call) -> Vec<ScheduleView> {
@@ -43,7 +44,7 @@ fn view(state: &PoolState, name: &str, schedule: &Schedule) -> ScheduleView {
     troubles.extend(runs.is_empty().then(|| NO_VM.to_owned()));
     let lost = schedule.idleness(state).filter(|idleness| *idleness != Idleness::NoVm);
     troubles.extend(lost.map(|idleness| format!("it makes no backups, because {idleness}")));
-    if TimeZone::get(&plan.timing.zone).is_err() {
+    if zones::find(&plan.timing.zone).is_none() {
         troubles.push("the pool master does not know the time zone, and uses UTC: upgrade tzdata there".to_owned());
     }
     ScheduleView {

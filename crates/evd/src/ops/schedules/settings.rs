@@ -70,7 +70,7 @@ fn work(state: &PoolState, old: Option<&Work>, how: &ScheduleSettings) -> Result
 }
 
 fn zone_named(name: &str) -> Result<String, ApiError> {
-    let known = TimeZone::get(&name.trim().replace(' ', "_")).ok();
+    let known = super::zones::find(&name.trim().replace(' ', "_"));
     known.and_then(|zone| zone.iana_name().map(str::to_owned)).ok_or_else(|| {
         wrong(format!("{name:?} is no time zone"))
             .hint("give a name such as Europe/Berlin: timedatectl list-timezones shows all")
