@@ -54,6 +54,8 @@ fn prepare(programs: &Path, source: &Path) -> Result<()> {
     }
     // A copy, because debhelper writes into it.
     quiet(Command::new("cp").arg("-r").arg(workspace().join("packaging/debian")).arg(source))?;
+    // One machine can have both packages, so each has a file of its own.
+    fs::copy(workspace().join("packaging/apt/evenkeel.pref"), source.join("made/evenkeel-quorum.pref"))?;
     let ev = programs.join("ev");
     quiet(Command::new(&ev).arg("man-pages").arg(&manual))?;
     for (shell, name) in [("bash", "ev"), ("zsh", "_ev"), ("fish", "ev.fish")] {

@@ -1,9 +1,11 @@
 //! Adds packages to a signed apt repository: a flat folder, which any web server can serve.
 //!
-//! The folder keeps the packages of earlier releases, because a pool can't skip a release.
+//! The folder keeps the packages of earlier releases, because a pool can't skip a release. Others may be able to write to it. So the
+//! signature covers only the new packages, and those that the last signature has covered.
 
 use std::fs::{self, DirBuilder};
-use std::os::unix::fs::DirBuilderExt;
+use std::io::Write;
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -12,6 +14,8 @@ use anyhow::{Context, Result, ensure};
 use crate::run::{quiet, target};
 
 const TRIAL_KEY: &str = "Evenkeel trial repository";
+/// `packaging/apt` lets hosts take only these from the repository.
+const OWN_PACKAGES: [&str; 2] = ["evenkeel", "evenkeel-quorum"];
 
 /// Where the repository is, and who signs it.
 #[derive(Debug, Default, clap::Args)]
@@ -25,6 +29,9 @@ pub struct Repository {
     /// Sign with this key of your gpg [default: a key for trials in target/repository-key]
     #[arg(long, value_name = "NAME")]
     key: Option<String>,
+    /// The folder of the key for trials, if it is not the usual one.
+    #[arg(skip)]
+    trial_home: Option<PathBuf>,
 }
 
 fn url(text: &str) -> Result<String> {
@@ -34,6 +41,9 @@ fn url(text: &str) -> Result<String> {
         is_known && !text.contains(char::is_whitespace),
         "give an address such as https://apt.example.org/evenkeel"
     );
+    if text.starts_with("http://") {
+        eprintln!("Over http://, others can replace the repository's key. Compare its fingerprint on each host.");
+    }
     Ok(text.to_owned())
 }
 
@@ -47,9 +57,13 @@ impl Repository {
     fn gpg(&self) -> Command {
         let mut gpg = Command::new("gpg");
         if self.key.is_none() {
-            gpg.arg("--batch").arg("--homedir").arg(target().join("repository-key"));
+            gpg.arg("--batch").arg("--homedir").arg(self.trial_home());
         }
         gpg
+    }
+
+    fn trial_home(&self) -> PathBuf {
+        self.trial_home.clone().unwrap_or_else(|| target().join("repository-key"))
     }
 
     fn key(&self) -> &str {
@@ -64,29 +78,105 @@ impl Repository {
                 .with_context(|| format!("gpg has no secret key {:?}: see gpg --list-secret-keys", self.key()));
         }
         eprintln!("The repository gets a key for trials, which `cargo clean` deletes. For real hosts, give --key.");
-        DirBuilder::new().recursive(true).mode(0o700).create(target().join("repository-key"))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(self.trial_home())?;
         let make = ["--passphrase", "", "--quick-generate-key", TRIAL_KEY, "ed25519", "sign", "never"];
         find().or_else(|_| quiet(self.gpg().args(make)).map(drop))
+    }
+
+    fn fingerprint(&self) -> Result<String> {
+        let keys = quiet(self.gpg().args(["--with-colons", "--list-secret-keys", "--", self.key()]))?;
+        let first = keys.lines().find_map(|line| line.strip_prefix("fpr:")).context("gpg names no fingerprint")?;
+        Ok(first.trim_matches(':').to_owned())
+    }
+
+    /// The list of packages that this key has signed last in the folder. `private` is a folder for copies that nobody else can change.
+    fn signed_list(&self, folder: &Path, private: &Path) -> Result<String> {
+        if !folder.join("InRelease").try_exists()? {
+            return Ok(String::new());
+        }
+        let (list, text) = (private.join("Packages"), private.join("Release"));
+        fs::copy(folder.join("Packages"), &list).context("reading Packages")?;
+        let mut verify = self.gpg();
+        verify.args(["--status-fd", "1", "--output"]).arg(&text).arg("--verify").arg(folder.join("InRelease"));
+        let (status, own) = (quiet(&mut verify)?, self.fingerprint()?);
+        let is_own = |line: &str| line.starts_with("[GNUPG:] VALIDSIG ") && line.ends_with(&own);
+        ensure!(status.lines().any(is_own), "another key has signed InRelease");
+        let sum = quiet(Command::new("sha256sum").arg("Packages").current_dir(private))?;
+        let names_it = |line: &str| line.split_whitespace().step_by(2).eq(sum.split_whitespace());
+        ensure!(fs::read_to_string(text)?.lines().any(names_it), "Packages was changed after it was signed");
+        Ok(fs::read_to_string(list)?)
     }
 
     /// Returns the folder.
     pub fn add(&self, packages: &[PathBuf]) -> Result<PathBuf> {
         let folder = std::path::absolute(self.folder.clone().unwrap_or_else(|| target().join("repository")))?;
         fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
+        let (copies, new) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let earlier = self.signed_list(&folder, copies.path()).with_context(|| {
+            format!(
+                "nothing was added to {}. Use the same key, restore the folder, or name an empty one",
+                folder.display()
+            )
+        })?;
+        let mut names = vec!["Packages".into(), "InRelease".into()];
         for package in packages {
-            fs::copy(package, folder.join(package.file_name().context("a package has a name")?))?;
+            let name = package.file_name().context("a package has a name")?;
+            fs::copy(package, new.path().join(name))?;
+            names.insert(0, name.to_owned());
         }
-        index(&folder)?;
+        index(new.path())?;
+        fs::write(new.path().join("Packages"), merged(&earlier, &fs::read_to_string(new.path().join("Packages"))?))?;
+        self.sign(new.path())?;
+        for name in names {
+            publish(&folder.join(&name), &fs::read(new.path().join(&name))?)?;
+        }
+        publish(&folder.join("evenkeel.sources"), self.source(&folder)?.as_bytes())?;
+        eprintln!("The fingerprint of the repository's key is {}", self.fingerprint()?);
+        Ok(folder)
+    }
+
+    fn sign(&self, folder: &Path) -> Result<()> {
         let fields = ["Origin", "Label"].map(|field| format!("--option=APT::FTPArchive::Release::{field}=Evenkeel"));
         let release = tempfile::NamedTempFile::new()?;
-        fs::write(&release, quiet(Command::new("apt-ftparchive").args(fields).arg("release").arg(&folder))?)?;
+        fs::write(&release, quiet(Command::new("apt-ftparchive").args(fields).arg("release").arg(folder))?)?;
         let sign = ["--local-user", self.key(), "--digest-algo", "SHA512", "--output", "-", "--clearsign"];
-        fs::write(folder.join("InRelease"), quiet(self.gpg().args(sign).arg(release.path()))?)?;
+        Ok(fs::write(folder.join("InRelease"), quiet(self.gpg().args(sign).arg(release.path()))?)?)
+    }
+
+    /// The file for apt's sources.
+    fn source(&self, folder: &Path) -> Result<String> {
         let key = quiet(self.gpg().args(["--armor", "--export", "--", self.key()]))?;
         let key: Vec<&str> = key.lines().map(|line| if line.is_empty() { "." } else { line }).collect();
         let url = self.url.clone().unwrap_or_else(|| format!("file:{}", folder.display()).replace(' ', "%20"));
-        let source = format!("Types: deb\nURIs: {url}\nSuites: ./\nSigned-By:\n {}\n", key.join("\n "));
-        fs::write(folder.join("evenkeel.sources"), source)?;
-        Ok(folder)
+        Ok(format!("Types: deb\nURIs: {url}\nSuites: ./\nSigned-By:\n {}\n", key.join("\n ")))
     }
 }
+
+/// Replaces a file in one step. A link in its place is not followed.
+fn publish(path: &Path, content: &[u8]) -> Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(path.parent().context("a file has a folder")?)?;
+    file.write_all(content)?;
+    file.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
+    file.persist(path).map(drop).with_context(|| format!("writing {}", path.display()))
+}
+
+/// The entries of both lists. An entry has the hashes of its file, so apt refuses a file that was replaced.
+fn merged(earlier: &str, new: &str) -> String {
+    let field = |entry: &str, name: &str| entry.lines().find_map(|line| line.strip_prefix(name)).map(str::to_owned);
+    let entries = |list: &str| -> Vec<String> {
+        list.split("\n\n")
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty())
+            .map(|entry| format!("{entry}\n\n"))
+            .collect()
+    };
+    let (mut all, new) = (entries(earlier), entries(new));
+    all.retain(|entry| {
+        let is_own = field(entry, "Package: ").is_some_and(|name| OWN_PACKAGES.contains(&name.as_str()));
+        is_own && !new.iter().any(|other| field(other, "Filename: ") == field(entry, "Filename: "))
+    });
+    [all, new].concat().concat()
+}
+
+#[cfg(test)]
+mod tests;

@@ -35,11 +35,13 @@ const OF_GUESTS: [&str; 10] = [
     "zstd",
 ];
 /// Packages that only tests and benchmarks use.
-const OF_TESTS: [&str; 14] = [
+const OF_TESTS: [&str; 16] = [
+    "apt-utils",
     "bzip2",
     "chromium",
     "curl",
     "fio",
+    "gnupg",
     "libnbd-bin",
     "openssl",
     "ovmf",
