@@ -4,6 +4,7 @@ use std::io;
 use std::net::{IpAddr, UdpSocket};
 
 use ev_types::ids::MacAddress;
+use ev_types::troubles::NO_INTERFACE;
 use futures::TryStreamExt;
 use rtnetlink::packet_core::ErrorMessage;
 use rtnetlink::packet_route::AddressFamily;
@@ -20,7 +21,7 @@ use crate::tap::Tap;
 pub enum LinksError {
     #[error("could not open a netlink socket: {0}; run this program as root")]
     Socket(io::Error),
-    #[error("there is no network interface {name}; `ip link` lists those that exist")]
+    #[error("{NO_INTERFACE} {name}; `ip link` lists those that exist")]
     NoSuchLink { name: String },
     #[error("the interface {name} is no bridge; choose another name, or remove the interface (ip link del {name})")]
     NotABridge { name: String },

@@ -110,6 +110,9 @@ pub const EMULATED: &str = "the guest is emulated (TCG) and slow, because KVM is
 /// Reported while the two Availability Managers of a VM have no link.
 pub const PARTNER_SILENT: &str = "the VM's Availability Managers on its two hosts have no connection";
 
+/// Begins the trouble of an uplink whose interface does not exist.
+pub const NO_INTERFACE: &str = "there is no network interface";
+
 /// What a trouble in the report of an Availability Manager is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum About {

@@ -9,8 +9,8 @@ use crate::authority::AuthorityChange;
 use crate::forecast::{After, Failure, Now};
 use crate::ids::HostId;
 use crate::mirror::Trouble;
-use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, protect, protected, upgraded, vm_id};
-use crate::pool::{Causes, Command, PoolState, Story};
+use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, member, protect, protected, upgraded, vm_id};
+use crate::pool::{Alert, AlertKind, Causes, Command, MemberKind, PoolState, Story};
 use crate::replica_place::{GivenReplica, ReplicaPlace};
 use crate::report::{AmReport, DiskReport, GuestState, ReplicaState};
 use crate::troubles::{Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
@@ -361,4 +361,48 @@ fn the_end_of_a_trouble_is_told_although_a_mere_notice_takes_its_number() {
     site.pass(30);
     assert!(site.state.events.iter().any(|event| event.text == "over: h1: a trouble"), "{:?}", site.state.events);
     assert_eq!(site.state.alerts.values().filter(|alert| alert.text.contains(EMULATED)).count(), 2);
+}
+
+#[test]
+fn a_full_storage_names_the_guests_that_wait() {
+    let mut state = Site::new().state;
+    let room = |vm, waits| {
+        let (vm, host_name) = (state.vm(vm).id, "h1".to_owned());
+        AlertKind::RoomMissing { vm, host: H1, host_name, storage: None, mib: 1, waits }
+    };
+    let low = AlertKind::StorageLow { host: H1, storage: None, percent: 0, urgent: true, snapshots: Vec::new() };
+    for kind in [room(1, true), room(2, false), low.clone()] {
+        state.must(Command::AlertRaise { key: kind.key(), alert: Alert::new(1, "h1", kind) });
+    }
+    let story = Causes::of(&state, &state.alerts).story(&low.key(), &state.alerts[&low.key()]);
+    assert_eq!(story.title, "a storage of h1 is full");
+    assert_eq!(story.message, format!("a storage of h1 is full. {} waits until there is room", state.vm(1).name));
+}
+
+#[test]
+fn the_alert_of_a_dead_host_offers_a_third_one_that_works() {
+    let mut site = Site::new();
+    site.lose_replicas_on(H2);
+    let third = member(4, MemberKind::Host);
+    let offer = format!("ev vm-protect {} --level 2 --host {}", site.name(1), third.name);
+    let mut action = |command| {
+        site.state.run(command);
+        let key = AlertKind::HostDown { host: H2 }.key();
+        Causes::of(&site.state, &site.state.alerts).story(&key, &site.state.alerts[&key]).action
+    };
+    let down = |host| {
+        let kind = AlertKind::HostDown { host };
+        Command::AlertRaise { key: kind.key(), alert: Alert::new(1, "host", kind) }
+    };
+    assert!(!action(down(H2)).contains("vm-protect"));
+    assert!(action(Command::MemberAdd { member: Box::new(third.clone()) }).contains(&offer));
+    assert!(!action(down(third.id)).contains("vm-protect"));
+}
+
+#[test]
+fn the_cure_for_a_missing_interface_is_its_new_name() {
+    let (name, uplink, why) = ("vm".to_owned(), "eno2".to_owned(), format!("{} eno2", crate::troubles::NO_INTERFACE));
+    let network = crate::pool::fixtures::NETWORK;
+    let action = AlertKind::UplinkDown { host: H1, network, name, uplink, through: None, why }.action("h1");
+    assert!(action.ends_with("ev network-set vm --uplink h1:NAME"), "{action}");
 }

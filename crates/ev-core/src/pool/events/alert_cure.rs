@@ -6,7 +6,7 @@ use crate::ids::VmId;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
 use crate::size::DiskSize;
-use crate::troubles::{About, DiskFault, PathFault};
+use crate::troubles::{About, DiskFault, NO_INTERFACE, PathFault};
 
 const ISOLATION_ACTION: &str = "check the device that has this address, and the network to it. To use another one: ev pool-set \
                                 --isolation-address";
@@ -88,6 +88,7 @@ impl AlertKind {
             Self::StorageAway { .. } => away_action(object),
             Self::StorageLow { snapshots, .. } => storage_action(snapshots),
             Self::DisksPutAside { host_name, folder, .. } => put_aside_action(host_name, folder),
+            Self::UplinkDown { name, why, .. } if why.contains(NO_INTERFACE) => renamed_action(name, object),
             Self::UplinkDown { uplink, through, .. } => uplink_action(uplink, through.is_some(), object),
             Self::VmFailing { .. } => "see ev vm-show and the log of QEMU on its host".into(),
             Self::ScheduleFailed { .. } => "remove the cause that the message names. The pool tries again".into(),
@@ -201,6 +202,13 @@ fn shutdown_action(vm: &str) -> String {
 
 fn away_action(host: &str) -> String {
     format!("check that the drive of this storage works (kernel log, smartctl), and that {host} has mounted it")
+}
+
+fn renamed_action(network: &str, host: &str) -> String {
+    format!(
+        "the interface may have another name since an upgrade or a change of hardware. Find it on {host} (ip link), and run: \
+         ev network-set {network} --uplink {host}:NAME"
+    )
 }
 
 fn uplink_action(uplink: &str, is_carried: bool, host: &str) -> String {

@@ -246,13 +246,52 @@ impl<'a> Causes<'a> {
             AlertKind::HostDown { host } | AlertKind::HostAwaited { host } => {
                 story.message.clone_from(&story.title);
                 self.add_effects(&mut story, *host, true);
+                self.add_free_host(&mut story, *host);
             }
             AlertKind::StorageAway { host, .. } | AlertKind::LinkPortsBlocked { host, .. } => {
                 self.add_effects(&mut story, *host, false);
             }
+            AlertKind::StorageLow { host, storage, .. } => self.add_waiting(&mut story, *host, storage.as_deref()),
             _ => {}
         }
         story
+    }
+
+    /// The alerts of guests that wait for room are consequences, which a list hides. So their cause names the guests.
+    fn add_waiting(&self, story: &mut Story, host: HostId, storage: Option<&str>) {
+        let waiting = self.causes.iter().filter_map(|(_, kind)| {
+            let AlertKind::RoomMissing { vm, host: on, storage: full, waits: true, .. } = kind else { return None };
+            Some(self.state.vms.get(vm).filter(|_| (*on, full.as_deref()) == (host, storage))?.name.clone())
+        });
+        let mut names: Vec<String> = waiting.collect();
+        names.sort();
+        if !names.is_empty() {
+            let (host, wait) = (self.state.member_name(host), if names.len() == 1 { "waits" } else { "wait" });
+            let storage = storage.map_or_else(|| "a storage".to_owned(), |name| format!("the storage {name}"));
+            story.title = format!("a storage of {host} is full");
+            story.message = format!("{storage} of {host} is full. {} {wait} until there is room", listed(&names));
+        }
+    }
+
+    /// Offers a third host to the VMs that run without `lost`.
+    fn add_free_host(&self, story: &mut Story, lost: HostId) {
+        let has_trouble = |host: HostId| {
+            self.causes.iter().any(|(_, kind)| {
+                matches!(kind, AlertKind::HostDown { host: of } | AlertKind::StorageAway { host: of, .. } if *of == host)
+            })
+        };
+        let offers = self.state.vms_on(lost).filter_map(|vm| {
+            let is_free = |host: HostId| !vm.hosts.contains(&host) && self.state.takes_vms(host) && !has_trouble(host);
+            let free = self.state.hosts().find(|host| is_free(host.id))?;
+            matches!(effect(vm, lost, true), Some(Effect::RunsAlone(_))).then_some((&vm.name, vm.level, &free.name))
+        });
+        let offers: Vec<_> = offers.collect();
+        if let Some((vm, level, free)) = offers.iter().min_by_key(|(vm, ..)| *vm) {
+            let (level, others) =
+                (level.number(), if offers.len() > 1 { ", and likewise for the other VMs" } else { "" });
+            story.action +=
+                &format!(". If that takes long, use {free}: ev vm-protect {vm} --level {level} --host {free}{others}");
+        }
     }
 
     /// Says what has become of the VMs of a host.
@@ -277,7 +316,8 @@ impl<'a> Causes<'a> {
             story.message += &format!(". {} {predicate}", listed(names));
         }
         if by_effect.contains_key(&Effect::Stranded) {
-            story.action += ". Only if it is lost for good, switch it off and restore an older state: ev vm-revert";
+            story.action += ". If it is only cut off, its VMs may still run. Only if it is lost for good, switch it off and \
+                             restore an older state: ev vm-revert";
         }
     }
 }
