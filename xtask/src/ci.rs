@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 use crate::needs::{self, Need};
 use crate::nextest::{self, Run};
 use crate::programs::{self, Build};
+use crate::progress::Progress;
 use crate::repository::Repository;
-use crate::run::{cargo, in_spare_time, show, together, workspace};
+use crate::run::{cargo, in_spare_time, show, target, together, workspace};
 use crate::steps::{self, Parts, heading};
 use crate::{changes, console, dependencies, guests, junit, kvm, packaging, released, setup, speed, tidy, tiers};
 
@@ -21,8 +22,8 @@ use crate::{changes, console, dependencies, guests, junit, kvm, packaging, relea
 pub enum Selection<'a> {
     /// The tests that each change must pass: see [`tiers`].
     EachChange,
-    /// All tests but the long ones, with new seeds.
-    All,
+    /// All tests but the long ones, with new seeds. See [`Progress`] for a run that `continues`.
+    All { continues: bool },
     /// The long tests, with the programs as users get them.
     Long,
     /// The tests that these arguments of cargo-nextest select.
@@ -57,7 +58,16 @@ pub fn test(selection: Selection<'_>) -> Result<()> {
     }
     match selection {
         Selection::EachChange => with_report(|parts| each_change(parts, prepare(guests::make_small)?, || ())),
-        Selection::All => with_report(all_but_long),
+        Selection::All { continues } => {
+            let file = target().join("progress-of-all.json");
+            if continues {
+                let progress = Progress::resume(workspace(), file)?;
+                continue_report(|parts| all_but_long(parts, &progress))
+            } else {
+                let progress = Progress::begin(workspace(), file)?;
+                with_report(|parts| all_but_long(parts, &progress))
+            }
+        }
         Selection::Long => with_report(long),
         Selection::By(arguments) => {
             let run = Run::of("selected", arguments, prepare(for_any_test)?)?;
@@ -80,6 +90,10 @@ pub fn write_reference() -> Result<()> {
 /// Runs a tier, and keeps the times of its steps.
 fn with_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
     junit::clear()?;
+    continue_report(tier)
+}
+
+fn continue_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
     let parts = Parts::default();
     let outcome = tier(&parts);
     junit::keep("steps", &junit::report("steps", &steps::finished()))?;
@@ -118,18 +132,24 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
     Ok(())
 }
 
-fn all_but_long(parts: &Parts) -> Result<()> {
+fn all_but_long(parts: &Parts, progress: &Progress) -> Result<()> {
     Need::Tracking.require("--all")?;
     let (slowness, first_seed) = (prepare(for_any_test)?, first_seed()?);
     let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::all()), slowness)?;
     decisions.command.env(FIRST_SEED, &first_seed);
-    let programs = Run::filtered("programs", &tiers::programs(&tiers::all()), slowness)?;
+    // To list tests needs the lock that the documentation holds later.
+    let listed = |part: tiers::Part| Ok((Run::filtered(part.profile, &part.filter, slowness)?, part));
+    let programs: Vec<_> = tiers::parts_of_all().into_iter().map(listed).collect::<Result<_>>()?;
     together(
-        || parts.run("running the tests of programs, and all ordinary scenarios", 4_400, || programs.show()),
+        || {
+            for (run, part) in programs {
+                parts.run(part.name, part.usual_s, || progress.once(part.profile, || run.show()));
+            }
+        },
         || {
             let name = format!("running the tests of decisions, and simulations with {FIRST_SEED}={first_seed}");
-            parts.run(&name, 780, || decisions.by(in_spare_time));
-            parts.run("building the code's documentation", 400, document);
+            parts.run(&name, 1_200, || progress.once("decisions", || decisions.by(in_spare_time)));
+            parts.run("building the code's documentation", 400, || progress.once("documentation", document));
         },
     );
     Ok(())

@@ -20,6 +20,7 @@ mod nextest;
 mod packages;
 mod packaging;
 mod programs;
+mod progress;
 mod prometheus;
 mod released;
 mod repository;
@@ -61,9 +62,12 @@ enum Command {
     },
     /// Set up, build, and run the tests that each change must pass
     Test {
-        /// Run all tests but the long ones, with new seeds for the simulations. On two slow processors it can take three hours
+        /// Run all tests but the long ones, with new seeds for the simulations. On two processors it takes about three hours
         #[arg(long)]
         all: bool,
+        /// With --all: continue a run that was stopped. Its parts that have ended keep their results
+        #[arg(long = "continue", requires = "all", conflicts_with = "nextest")]
+        continues: bool,
         /// Run the long tests, as before a release: many busy guests, the packages, twenty snapshots. It takes about 90 minutes
         #[arg(long, conflicts_with_all = ["all", "kvm", "nextest"])]
         long: bool,
@@ -158,7 +162,7 @@ fn main() -> ExitCode {
         Command::Test { kvm: true, nextest, .. } => ci::test(Selection::Kvm(&nextest)),
         Command::Test { nextest, .. } if !nextest.is_empty() => ci::test(Selection::By(&nextest)),
         Command::Test { long: true, .. } => ci::test(Selection::Long),
-        Command::Test { all: true, .. } => ci::test(Selection::All),
+        Command::Test { all: true, continues, .. } => ci::test(Selection::All { continues }),
         Command::Test { .. } => ci::test(Selection::EachChange),
         Command::Demo { stay: true, .. } => demo::stay(),
         Command::Demo { kvm: true, rounds, .. } => demo::under_kvm(rounds),
