@@ -21,6 +21,8 @@ pub enum Need {
     /// KVM that runs ordinary guests.
     Kvm,
     Vlans,
+    /// The right to let Linux kill a process later than others.
+    MemoryRanks,
     /// A kernel that mounts NFS and SMB, and serves NFS.
     Shares,
     /// A kernel that tells which pages a guest has written, for Level 3 and moves.
@@ -80,6 +82,8 @@ pub fn need_of(name: &str) -> Option<Need> {
         Some(Need::Micromamba)
     } else if function.starts_with("an_nfs_share_") || function.starts_with("an_smb_share_") {
         Some(Need::Shares)
+    } else if function.ends_with("are_killed_last") {
+        Some(Need::MemoryRanks)
     } else if WITH_VLANS.contains(&function) {
         Some(Need::Vlans)
     } else if name.starts_with("console::") || name.starts_with("typescript::") || function.ends_with("in_the_console")
@@ -102,6 +106,8 @@ impl Need {
             Self::Vlans => {
                 (!has_vlans()).then_some("this machine's kernel has no VLANs (`cargo xtask test --kvm` runs them)")
             }
+            Self::MemoryRanks => (!has_memory_ranks())
+                .then_some("this machine's root lacks CAP_SYS_RESOURCE (`cargo xtask test --kvm` runs them)"),
             Self::Shares => {
                 (!has_shares()).then_some("this machine's kernel lacks NFS or SMB (`cargo xtask test --kvm` runs them)")
             }
@@ -118,7 +124,7 @@ impl Need {
 
     /// Whether `--kvm` runs the tests with this need.
     pub fn is_for_kvm(self) -> bool {
-        matches!(self, Self::KvmDevice | Self::Kvm | Self::Vlans | Self::Shares)
+        matches!(self, Self::KvmDevice | Self::Kvm | Self::Vlans | Self::MemoryRanks | Self::Shares)
     }
 
     /// Fails at once if this machine lacks what a whole tier needs.
@@ -144,6 +150,11 @@ fn tracks_memory(release: &str) -> bool {
 pub fn has_vlans() -> bool {
     let script = "ip link add up0 type veth peer name up1 && ip link add link up0 name tagged type vlan id 5";
     Command::new("unshare").args(["--net", "sh", "-c", script]).output().is_ok_and(|output| output.status.success())
+}
+
+pub fn has_memory_ranks() -> bool {
+    let script = "echo -999 >/proc/self/oom_score_adj";
+    Command::new("sh").args(["-c", script]).output().is_ok_and(|output| output.status.success())
 }
 
 /// Whether the kernel has the three file systems, or can load them.

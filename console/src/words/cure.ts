@@ -32,6 +32,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "firewall-drops-frames":
     case "guests-emulated":
     case "host-runs-twice":
+    case "host-out-of-memory":
     case "snapshots-lacking":
       return look("hosts", object);
     case "backup-key-not-stored":

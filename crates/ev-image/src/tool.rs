@@ -10,6 +10,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ev_priority::memory::{Worth, set_worth};
 use rustix::process::Resource;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -194,7 +195,7 @@ impl Job<'_> {
             ],
         };
         confine(&mut command, program, confinement)?;
-        command.spawn()
+        command.spawn().inspect(|child| child.id().into_iter().for_each(|pid| set_worth(pid, Worth::Tool)))
     }
 
     /// Runs a subcommand that ends within seconds.

@@ -10,6 +10,8 @@
 //! Each QEMU has a session of its own. So without the first step twenty busy guests get twenty times as much as `evd`, whatever its
 //! threads' nice values are. Real-time scheduling would do the same, but a daemon that does not stop working would then stop the host.
 
+pub mod memory;
+
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -43,6 +45,7 @@ impl Rank {
 /// Raises this thread, and with it all threads that it will start, and this process's session. Without the right to do so the program
 /// continues: it is slower under load, not wrong.
 pub fn raise(rank: Rank) {
+    memory::set_worth(std::process::id(), memory::Worth::Daemon(rank));
     if let Err(error) = setpriority_process(None, rank.nice()) {
         tracing::warn!(
             %error,

@@ -178,6 +178,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     187 SecretKnown "Somebody outside of the pool knows one of its secrets."
     188 DriveUnusable "A file or drive that a person has named as a disk can't be used."
     189 ShutdownIgnored "A guest was asked to shut down, and still runs."
+    190 HostOutOfMemory "Linux has killed a guest, because memory had run out."
 }
 
 /// The number of the notification that tells of an event.

@@ -81,6 +81,8 @@ pub enum EndCause {
     Forced,
     /// QEMU died or was killed; the text says what is known.
     Crashed(String),
+    /// Linux has killed QEMU for lack of memory.
+    OutOfMemory,
     /// QEMU could not be started; the text says why.
     StartFailed(String),
     /// The record names another host, or another start.

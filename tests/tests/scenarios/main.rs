@@ -33,6 +33,7 @@ mod level2_failover;
 mod level3;
 mod maintenance;
 mod members;
+mod memory;
 mod moves;
 mod moving_in;
 mod networks;

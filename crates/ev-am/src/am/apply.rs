@@ -94,6 +94,7 @@ impl Am {
             guest.nics.follow(self.keeper.vm()).await;
         }
         self.settle_keeping_nics().await;
+        self.rank_guest();
         self.role = Some(role);
         self.set_links(role);
     }

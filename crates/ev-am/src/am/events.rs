@@ -146,9 +146,9 @@ impl Am {
             }
             GuestNotice::Gone { exit, shutdown, log } => {
                 let ending = self.part.take_guest().and_then(|guest| guest.ending);
-                let cause = ending.unwrap_or_else(|| cause_of(exit, shutdown.as_ref(), &log));
+                let cause = ending.unwrap_or_else(|| self.memory.blame(exit, cause_of(exit, shutdown.as_ref(), &log)));
                 tracing::info!(%since, ?exit, ?shutdown, ?cause, "the guest has ended");
-                let goes_on = matches!(cause, EndCause::Crashed(_)) && self.standby_may_go_on();
+                let goes_on = matches!(cause, EndCause::Crashed(_) | EndCause::OutOfMemory) && self.standby_may_go_on();
                 if goes_on || cause == EndCause::DiskSetBack {
                     // Nothing is to be flushed: the guest does not start again from what it wrote last.
                     return self.ended(since, cause, false).await;
@@ -363,6 +363,7 @@ impl Am {
             self.disks.close_failed(std::time::Instant::now(), &self.keeper.vm().authority);
         }
         if repair {
+            self.memory.look();
             self.disks.close_without_metadata(&self.keeper.vm().authority);
         }
         if repair && self.disks.all_open().is_none() {

@@ -94,6 +94,7 @@ impl Am {
         let spec = ActiveSpec { guest: up, disks, hold, machine, origin, blackout, limits };
         guest.level3 = Some(Active::start(spec, self.outbox.level3.clone()));
         guest.wish = None;
+        self.rank_guest();
         self.settle_level3();
     }
 

@@ -17,6 +17,7 @@ mod last_host;
 mod lease;
 mod level3;
 mod measure;
+mod memory;
 mod part;
 mod report;
 mod setup;
@@ -157,6 +158,7 @@ struct Am {
     reported_failure: bool,
     links: Option<Links>,
     qemu: Qemu,
+    memory: memory::MemoryWatch,
     part: Part,
     learned: Learned,
     learned_writer: Writer,

@@ -143,6 +143,7 @@ impl Am {
             master,
             reporting: Reporting::default(),
             links: None,
+            memory: super::memory::MemoryWatch::new(),
             part: Part::Idle,
             troubles: Troubles::default(),
             role: None,

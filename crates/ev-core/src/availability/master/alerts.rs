@@ -5,6 +5,7 @@ mod differences;
 mod isolation;
 mod kept;
 mod members;
+mod memory;
 mod shutdowns;
 mod storage;
 mod trials;
@@ -82,6 +83,7 @@ impl Alerts {
         members::add_processors(state, &mut wanted);
         self.vms.add(view, guests, proposals, &mut wanted);
         self.shutdowns.add(view, &mut wanted);
+        memory::add(view, guests, &mut wanted);
         kept::add_put_aside(view, &mut wanted);
         kept::add_missing_storages(view, &mut wanted);
         storage::add(view, &mut wanted);

@@ -50,6 +50,8 @@ pub(super) struct Guests {
     reboots: Reboots,
     /// Since when a guest of a lower start order has been awaited.
     waiting_since: BTreeMap<VmId, Instant>,
+    /// When Linux last killed a guest on each host for lack of memory, and the name of its VM.
+    out_of_memory: BTreeMap<HostId, (Instant, String)>,
 }
 
 impl Guests {
@@ -117,6 +119,9 @@ impl Guests {
         let (_, report) = view.reports.last(vm.id, active)?;
         match &report.guest {
             GuestState::Ended { since: of, cause, clean } if *of == since => {
+                if *cause == EndCause::OutOfMemory {
+                    self.out_of_memory.insert(active, (view.now, vm.name.clone()));
+                }
                 let ended = Ended { since, active, cause: cause.clone(), clean: *clean };
                 self.after_end(view, vm, &ended)
             }
@@ -148,7 +153,7 @@ impl Guests {
         let standby = view.can_go_on(vm);
         match (vm.desired, &ended.cause) {
             // A QEMU that died is survived like a host that died; it is no failure of the guest to start.
-            (_, EndCause::Crashed(_) | EndCause::LeaseLost) if standby.is_some() => {
+            (_, EndCause::Crashed(_) | EndCause::OutOfMemory | EndCause::LeaseLost) if standby.is_some() => {
                 standby.map(|host| AuthorityChange::Continue { host })
             }
             (Desired::Shutdown | Desired::ForceOff, _) | (Desired::Running, EndCause::GuestShutdown) => {
@@ -172,6 +177,7 @@ impl Guests {
             (
                 Desired::Running | Desired::Reboot | Desired::ForceReboot,
                 EndCause::Crashed(_)
+                | EndCause::OutOfMemory
                 | EndCause::StartFailed(_)
                 | EndCause::Forced
                 | EndCause::Superseded
@@ -181,7 +187,8 @@ impl Guests {
         }
     }
 
-    /// Once at once, then with a pause that doubles; after some failures on the other host, in turn, if it may.
+    /// Once at once, then with a pause that doubles; after some failures on the other host, in turn, if it may. A host
+    /// without memory is left at once.
     fn restart(&mut self, view: View<'_>, vm: &Vm, ended: &Ended) -> Option<AuthorityChange> {
         let now = view.now;
         let Ended { since, active, clean, .. } = *ended;
@@ -200,7 +207,8 @@ impl Guests {
             return None;
         }
         let other = vm.authority.standby.filter(|host| view.can_start_on(vm, *host));
-        let is_others_turn = failures >= FAILURES_BEFORE_OTHER_HOST && failures % 2 == 1;
+        let is_hosts_fault = ended.cause == EndCause::OutOfMemory;
+        let is_others_turn = is_hosts_fault || (failures >= FAILURES_BEFORE_OTHER_HOST && failures % 2 == 1);
         let host = other.filter(|_| is_others_turn).or_else(|| view.host_after_end(vm, active))?;
         Some(AuthorityChange::Start { host, clean })
     }
@@ -209,6 +217,12 @@ impl Guests {
         self.restarts.retain(|vm, _| state.vms.contains_key(vm));
         self.reboots.forget_what_is_gone(state);
         self.waiting_since.retain(|vm, _| state.vms.contains_key(vm));
+        self.out_of_memory.retain(|host, _| state.members.contains_key(host));
+    }
+
+    /// When Linux last killed a guest on this host for lack of memory, and the name of its VM.
+    pub(super) fn killed_on(&self, host: HostId) -> Option<&(Instant, String)> {
+        self.out_of_memory.get(&host)
     }
 
     /// How often in a row a guest failed, for the alert.

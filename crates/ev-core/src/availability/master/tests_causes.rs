@@ -12,7 +12,7 @@ use crate::mirror::Trouble;
 use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, member, protect, protected, upgraded, vm_id};
 use crate::pool::{Alert, AlertKind, Causes, Command, MemberKind, PoolState, Story};
 use crate::replica_place::{GivenReplica, ReplicaPlace};
-use crate::report::{AmReport, DiskReport, GuestState, ReplicaState};
+use crate::report::{AmReport, DiskReport, EndCause, GuestState, ReplicaState};
 use crate::troubles::{Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
 use crate::vm::Desired;
 
@@ -361,6 +361,25 @@ fn the_end_of_a_trouble_is_told_although_a_mere_notice_takes_its_number() {
     site.pass(30);
     assert!(site.state.events.iter().any(|event| event.text == "over: h1: a trouble"), "{:?}", site.state.events);
     assert_eq!(site.state.alerts.values().filter(|alert| alert.text.contains(EMULATED)).count(), 2);
+}
+
+#[test]
+fn a_guest_that_linux_has_killed_for_memory_starts_on_the_other_host_and_its_host_has_an_alert_for_an_hour() {
+    let mut site = Site::new();
+    let killed = GuestState::Ended { since: since(&site.state, 1), cause: EndCause::OutOfMemory, clean: true };
+    site.master.report(at(site.now_ms), report(&site.state, 1, H1, killed), &site.state);
+    let mut out = Vec::new();
+    site.master.decide(at(site.now_ms), &site.state, &mut out);
+    out.into_iter().for_each(|command| site.state.must(command));
+    assert_eq!(site.state.record(1).active, Some(H2));
+    site.pass(20);
+    assert_eq!(site.titles(), ["h1 has run out of memory"]);
+    site.master.elected(at(site.now_ms));
+    site.pass(20);
+    assert_eq!(site.titles(), ["h1 has run out of memory"], "a new pool master keeps it");
+    site.now_ms += 3_600_000;
+    site.pass(20);
+    assert_eq!(site.told(), []);
 }
 
 #[test]

@@ -27,6 +27,8 @@ const DAMAGE_ACTION: &str = "check the target's drives, and make new backups (ev
                              as a new VM, and delete it only if that fails or you do not need it";
 const DELETION_ACTION: &str = "let the hosts delete files in the target, or keep more backups (ev schedule-set)";
 const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
+const MEMORY_ACTION: &str = "find what takes the memory (journalctl --dmesg, top), and end it or move VMs away. This alert ends an \
+                             hour after the last kill";
 const FETCH_ACTION: &str =
     "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)";
 const SILENT_NETWORK_ACTION: &str =
@@ -54,6 +56,7 @@ impl AlertKind {
             Self::LinkPortsBlocked { port, .. } => port_action(*port),
             Self::DriveUnhealthy { .. } => DRIVE_ACTION.into(),
             Self::HostRunsTwice { .. } => TWICE_ACTION.into(),
+            Self::HostOutOfMemory { .. } => MEMORY_ACTION.into(),
             Self::FirewallDropsFrames { repair, .. } | Self::UplinkManaged { repair, .. } => {
                 format!("run on {object}: {repair}")
             }

@@ -52,6 +52,8 @@ pub enum AlertKind {
         "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine still runs"
     )]
     HostRunsTwice { host: HostId },
+    #[display("Linux has killed the QEMU of {vm_name}, because memory had run out")]
+    HostOutOfMemory { host: HostId, vm_name: String },
     #[display("{manager} configures the uplink {uplink}. Each time, the VMs lose their network for a moment")]
     UplinkManaged { host: HostId, uplink: String, manager: String, repair: String },
     #[display("the drive {device} (serial number {}) reports a fault: {why}", serial.as_deref().unwrap_or("unknown"))]
@@ -290,6 +292,7 @@ impl AlertKind {
             | Self::SystemDiskFails { .. }
             | Self::FirewallDropsFrames { .. }
             | Self::HostRunsTwice { .. }
+            | Self::HostOutOfMemory { .. }
             | Self::PoolForked { .. }
             | Self::VmForked { .. }
             | Self::NoPoolMaster { .. }
@@ -344,6 +347,7 @@ impl AlertKind {
             Self::QuorumServerInPool { server, .. } => format!("quorum-in-pool/{server}"),
             Self::NetworkFaulty { path, .. } => format!("path-faulty/{path}"),
             Self::LinkPortsBlocked { host, .. } => format!("link-ports/{host}"),
+            Self::HostOutOfMemory { host, .. } => format!("out-of-memory/{host}"),
             Self::HostRunsTwice { host } => format!("runs-twice/{host}"),
             Self::FirewallDropsFrames { host, .. } => format!("firewall/{host}"),
             Self::UplinkManaged { host, .. } => format!("uplink-managed/{host}"),

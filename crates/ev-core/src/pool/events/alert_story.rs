@@ -65,6 +65,7 @@ impl AlertKind {
             Self::HostDown { .. } | Self::HostAwaited { .. } => "is down",
             Self::HostOutOfService { .. } => "is out of service",
             Self::HostRunsTwice { .. } => "runs on two machines",
+            Self::HostOutOfMemory { .. } => "has run out of memory",
             Self::VoteMissing { .. } => "does not vote",
             Self::QuorumServerSilent { .. } => "does not answer",
             Self::QuorumServerSlow { .. } => "answers slowly",

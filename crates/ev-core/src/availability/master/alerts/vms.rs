@@ -116,6 +116,7 @@ fn failing(view: View<'_>, vm: &Vm, times: u32) -> Option<AlertKind> {
     let ended = matches!(report.guest, GuestState::Ended { .. });
     let why = match &report.guest {
         GuestState::Ended { cause: EndCause::Crashed(why) | EndCause::StartFailed(why), .. } => why.as_str(),
+        GuestState::Ended { cause: EndCause::OutOfMemory, .. } => "its host has run out of memory",
         GuestState::Ended { .. }
         | GuestState::Absent
         | GuestState::Starting { .. }
