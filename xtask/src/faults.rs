@@ -19,7 +19,7 @@ pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
     let programs = Build::Shared.programs(&["ev-faults"])?;
     let slowness = speed::slowness()?;
     let (mut rows, mut status) = (Vec::new(), None);
-    step("bringing faults about, one after the other", 2_400, || {
+    step("bringing faults about, one after the other", 7_800, || {
         let mut program = Command::new(programs.join("ev-faults"));
         program
             .arg(words)

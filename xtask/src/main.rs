@@ -93,7 +93,7 @@ enum Command {
         #[arg(long, conflicts_with_all = ["stay", "lose_a_row"])]
         kvm: bool,
     },
-    /// Bring about every fault that Evenkeel promises to survive, and print what became of the guest. It takes about 40 minutes
+    /// Bring about every fault that Evenkeel promises to survive, and print what became of the guest. It takes about two hours
     Faults {
         /// Only faults whose names contain these words
         #[arg(default_value = "", hide_default_value = true)]

@@ -9,6 +9,8 @@
 //! | the lease counts from the answer's arrival instead of the asking | two open gates |
 //! | a lease is granted while a takeover may yet be committed | two open gates |
 //! | a proposal that was not answered is taken for lost | two open gates |
+//! | the last host needs no lease although it has proposed a good replica | no lease under a record with a standby |
+//! | it keeps its note after that proposal, or trusts the first record that it hears | the same, in the model check |
 //! | the durable marker is ignored | a second start under one record |
 //! | a new process lets out before what an earlier one asked for is ruled out | a start without what was acknowledged |
 //! | old confirmations are acted on | frames long after the guest was seen elsewhere |
