@@ -152,6 +152,11 @@ impl Catalog {
         unsealed.filter(|disks| disks.value(RUN).as_deref() == Some(run)).map(|disks| disks.id.as_str()).collect()
     }
 
+    /// An unreadable file could be its seal.
+    pub fn lacks_seal(&self, id: &str) -> bool {
+        self.unreadable.is_empty() && self.pairs.get(id).is_some_and(|pair| pair.seals.is_empty())
+    }
+
     /// The snapshots that these backups consist of.
     pub fn snapshots_of(&self, ids: &[String]) -> Vec<&str> {
         let pairs = ids.iter().filter_map(|id| self.pairs.get(id));

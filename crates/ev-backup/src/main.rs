@@ -109,7 +109,7 @@ fn perform(restic: &Restic, work: Work) -> Result<Answer> {
             let request = extract::Request { id, disks, file_system, paths, scratch, uid, has_kvm, into };
             extract::run(restic, &request).map(|()| Answer::Nothing)
         }
-        Work::Forget { ids, kept } => upkeep::forget(restic, &ids, &kept).map(|()| Answer::Nothing),
+        Work::Forget { ids, kept, remains } => upkeep::forget(restic, &ids, &kept, &remains).map(|()| Answer::Nothing),
         Work::Verify { percent } => upkeep::verify(restic, percent).map(|()| Answer::Nothing),
         Work::ReplaceKey { new } => keys::replace(restic, &new).map(|()| Answer::Nothing),
     }

@@ -79,7 +79,13 @@ pub enum Work {
     },
     /// Deletes the backups `ids`, with or without a flaw, and no others. Answer: `Nothing`.
     /// It deletes nothing unless all of `kept` are there with all their data.
-    Forget { ids: Vec<String>, kept: Vec<String> },
+    Forget {
+        ids: Vec<String>,
+        kept: Vec<String>,
+        /// Interrupted backups. Each is deleted too, if it still has no seal.
+        #[serde(default)]
+        remains: Vec<String>,
+    },
     /// Checks the structure, and reads this share of the data. Answer: `Nothing`. After damage, the next `Store` is whole.
     Verify { percent: u8 },
     /// Makes `new` open the repository instead of the target's key. It can be cut off and repeated. Answer: `Nothing`.

@@ -24,12 +24,15 @@ fn change(restic: &Restic, arguments: &[&str]) -> Result<()> {
     locks::change(restic, Locking::AloneIfFree, arguments)
 }
 
-pub fn forget(restic: &Restic, ids: &[String], kept: &[String]) -> Result<()> {
-    if let Some(id) = ids.iter().find(|id| kept.contains(id)) {
+pub fn forget(restic: &Restic, ids: &[String], kept: &[String], remains: &[String]) -> Result<()> {
+    let named = [ids, remains].concat();
+    if let Some(id) = named.iter().find(|id| kept.contains(id)) {
         return fail(Cause::Other, format!("cannot both keep and delete backup {id}"));
     }
-    let catalog = require_whole(restic, ids, kept)
+    let catalog = require_whole(restic, &named, kept)
         .or_else(|Failure { cause, text }| fail(cause, format!("no backup was deleted: {text}")))?;
+    let unsealed = remains.iter().filter(|id| catalog.lacks_seal(id));
+    let ids: &[String] = &ids.iter().chain(unsealed).cloned().collect::<Vec<_>>();
     let snapshots = catalog.snapshots_of(ids);
     let forget = || if snapshots.is_empty() { Ok(()) } else { change(restic, &[&["forget"], &snapshots[..]].concat()) };
     let forgotten = match forget() {

@@ -26,6 +26,6 @@ fn the_same_holds_in_100_000_schedules() {
 }
 
 #[test]
-fn a_surplus_copy_that_is_sealed_after_the_listing_is_deleted_as_remains() {
-    assert!(run(1_798_572_639_066_282).remains > 0);
+fn a_copy_that_is_sealed_after_the_listing_is_not_deleted_as_remains() {
+    assert_eq!(run(1_798_572_639_066_282).remains, 0);
 }

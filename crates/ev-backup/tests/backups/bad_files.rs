@@ -20,6 +20,16 @@ fn with_two(test: impl FnOnce(Place)) {
 }
 
 #[test]
+fn remains_are_deleted_only_while_they_have_no_seal() {
+    with_two(|place| {
+        shell(&format!("rm {}", place.seal(0)));
+        place.run(Work::Forget { ids: Vec::new(), kept: Vec::new(), remains: place.ids.clone() }).unwrap();
+        assert_eq!(place.flaws(), [None]);
+        place.restore(1).unwrap();
+    });
+}
+
+#[test]
 fn a_bad_snapshot_file_stops_no_restore_backup_or_deletion_and_a_check_puts_it_aside() {
     with_two(|mut place| {
         place.store().unwrap();
@@ -78,7 +88,7 @@ fn a_backup_without_its_seal_is_restored_only_if_its_disks_are_complete() {
             let id = place.survey(false).backups.pop().unwrap().id;
             let refusal = place.run(Work::Restore { id: id.clone(), files: disk("other") }).unwrap_err();
             assert!(refusal.cause == Cause::Damaged && refusal.text.contains("parts of its disks"), "{refusal:?}");
-            place.run(Work::Forget { ids: vec![id], kept: vec![place.ids[2].clone()] }).unwrap();
+            place.run(Work::Forget { ids: vec![id], kept: vec![place.ids[2].clone()], remains: Vec::new() }).unwrap();
         }
         assert_eq!(place.flaws(), [None, None, Some(Flaw::NoSeal)]);
     });

@@ -67,7 +67,8 @@ fn closed_connections_are_no_damage_and_never_shorten_the_list() {
         place.store().unwrap();
         let (_server, cuts) = serve(&mut place, &[], Duration::ZERO);
         let restore = Work::Restore { id: place.ids[1].clone(), files: disk("restored") };
-        let forget = Work::Forget { ids: vec![place.ids[0].clone()], kept: vec![place.ids[1].clone()] };
+        let forget =
+            Work::Forget { ids: vec![place.ids[0].clone()], kept: vec![place.ids[1].clone()], remains: Vec::new() };
         for work in [restore, Work::Verify { percent: 100 }, forget] {
             // Go silently repeats a request on a connection that it has used before, so one cut is not enough.
             *cuts.lock().unwrap() = ("GET /data/", 8);

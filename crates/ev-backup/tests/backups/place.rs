@@ -233,6 +233,10 @@ impl Place {
     }
 
     pub fn forget(&self, place: usize, kept: usize) -> Result<Answer, Failure> {
-        self.run(Work::Forget { ids: vec![self.ids[place].clone()], kept: vec![self.ids[kept].clone()] })
+        self.run(Work::Forget {
+            ids: vec![self.ids[place].clone()],
+            kept: vec![self.ids[kept].clone()],
+            remains: Vec::new(),
+        })
     }
 }

@@ -85,6 +85,8 @@ pub enum Task {
     Forget {
         ids: Vec<BackupId>,
         kept: Vec<BackupId>,
+        /// Deleted only if they still have no seal: an order of an earlier pool master can seal one after the listing.
+        remains: Vec<BackupId>,
     },
     Verify {
         percent: u8,

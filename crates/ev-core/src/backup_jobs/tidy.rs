@@ -160,8 +160,8 @@ impl Tidy {
         let last = state.last_good_backups_in(&self.target);
         let last_of = |id: &BackupId| Some(last.get(&state.backups.get(id)?.vm)?.0.clone());
         let kept: BTreeSet<BackupId> = ids.iter().filter(|_| !force).filter_map(last_of).collect();
-        let all = [ids.clone(), std::mem::take(&mut self.remains)].concat();
-        self.order(view, Stage::Forgetting { ids }, Task::Forget { ids: all, kept: kept.into_iter().collect() })
+        let (kept, remains) = (kept.into_iter().collect(), std::mem::take(&mut self.remains));
+        self.order(view, Stage::Forgetting { ids: ids.clone() }, Task::Forget { ids, kept, remains })
     }
 
     fn end(&mut self, change: BackupChange, end: Result<Success, Reason>) -> Step {

@@ -40,10 +40,7 @@ impl World {
     pub fn check_deletion(&mut self, ids: &[BackupId], kept: &[BackupId]) {
         for (id, stored) in self.target.backups.iter().filter(|(id, _)| ids.contains(id) && !self.named.contains(id)) {
             let is_remains = stored.pool == self.state.backup_author() && !self.listed.contains(id);
-            // An order of an earlier pool master can seal its copy after the listing. The job has ended with another copy by then.
-            let is_surplus = self.state.backups.values().any(|one| one.run.is_some() && one.unix_ms >= stored.unix_ms);
-            let is_interrupted = stored.is_hit || stored.seal != File::Whole;
-            assert!(is_remains && (is_interrupted || is_surplus), "nobody has named {id}: {stored:?}");
+            assert!(is_remains && stored.seal != File::Whole, "nobody has named {id}: {stored:?}");
             self.sum.remains += 1;
         }
         let forces =

@@ -75,6 +75,10 @@ impl Target {
         Ok(())
     }
 
+    pub fn lacks_seal(&self, id: &BackupId) -> bool {
+        self.list().unreadable == 0 && self.backups.get(id).is_some_and(|stored| stored.seal == File::Missing)
+    }
+
     pub fn list(&self) -> Listing {
         let mut listing = Listing::default();
         for (id, stored) in &self.backups {

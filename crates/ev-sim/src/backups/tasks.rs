@@ -87,7 +87,10 @@ impl World {
                 self.host(host).snapshots.insert(*snapshot, bytes);
                 self.instants.insert(*snapshot, instant);
             }
-            Task::Forget { ids, kept } => self.forget(host, ids, kept)?,
+            Task::Forget { ids, kept, remains } => {
+                let unsealed = remains.iter().filter(|id| self.target.lacks_seal(id));
+                self.forget(host, &ids.iter().chain(unsealed).cloned().collect::<Vec<_>>(), kept)?;
+            }
             Task::Verify { percent } => self.target.verify(*percent)?,
         }
         Ok(Some(Answer::Nothing))

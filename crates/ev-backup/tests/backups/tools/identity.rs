@@ -26,7 +26,7 @@ fn each_work_but_opening_refuses_another_repository_and_leaves_it_alone() {
                 Work::List,
                 Work::Describe { id: id.clone() },
                 Work::Restore { id: id.clone(), files: disk("restored") },
-                Work::Forget { ids: vec![id.clone()], kept: Vec::new() },
+                Work::Forget { ids: vec![id.clone()], kept: Vec::new(), remains: Vec::new() },
                 Work::Verify { percent: 100 },
             ] {
                 let refusal = place.run(work.clone()).expect_err(&format!("{work:?}"));

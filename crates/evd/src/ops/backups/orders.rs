@@ -135,7 +135,9 @@ impl<'a> Sent<'a> {
             Task::Fetch { id } => BackupTask::Fetch { id },
             Task::Place { vm, snapshot } => BackupTask::Place { vm, snapshot },
             Task::Extract { id, file_system, paths } => BackupTask::Extract { id, file_system, paths },
-            Task::Forget { ids, kept } => BackupTask::Plain(Work::Forget { ids: texts(ids), kept: texts(kept) }),
+            Task::Forget { ids, kept, remains } => {
+                BackupTask::Plain(Work::Forget { ids: texts(ids), kept: texts(kept), remains: texts(remains) })
+            }
             Task::Verify { percent } => BackupTask::Plain(Work::Verify { percent }),
         };
         let (scope, repository) = (job.map_or_else(Uuid::new_v4, scope_of), Some(known.repository.clone()));
