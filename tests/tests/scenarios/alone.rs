@@ -32,6 +32,9 @@ fn a_host_continues_alone_after_a_fire_and_what_comes_back_is_refused_and_keeps_
     load.wait_for_more(50, LIMIT);
     let view: PoolView = pool.json(&left, &["pool-show"]);
     assert_eq!((view.master.as_deref(), view.members.len()), (Some(left.as_str()), 1), "{view:?}");
+    // The token must outlast the time after which the pool replaces the keys that the other host knows.
+    let token: JoinToken = pool.json(&left, &["host-token"]);
+    std::thread::sleep(Duration::from_secs(35));
 
     // The fire was not that bad.
     lab.start("q1").expect("starts");
@@ -40,7 +43,6 @@ fn a_host_continues_alone_after_a_fire_and_what_comes_back_is_refused_and_keeps_
         let failure = pool.ev(&burnt, &["pool-show"]).err().map(|failure| failure.to_string()).unwrap_or_default();
         if failure.contains("belongs to no pool") { Ok(()) } else { Err(failure) }
     });
-    let token: JoinToken = pool.json(&left, &["host-token"]);
     eventually("evd to join", LIMIT, || pool.ev_with(&burnt, &token.token, &["host-join"]));
     eventually("an alert that says where its disks are", LIMIT, || {
         let alerts: Vec<AlertView> = pool.try_json(&left, &["alert-list"]).map_err(|failure| failure.to_string())?;

@@ -3,8 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::pool::Author;
-
 use crate::app::App;
 use crate::pool::keys;
 use crate::pool::member::Member;
@@ -22,7 +20,7 @@ pub async fn renew(app: Arc<App>, member: Arc<Member>) {
         if !member.is_master() || !member.state().shared_keys.known_outside {
             continue;
         }
-        let renewed = keys::renew(&app, &member, Author::Pool).await;
+        let renewed = keys::renew_if_known_outside(&app, &member).await;
         let trouble = renewed.err().map(|error| {
             let hint = error.hint.unwrap_or_default();
             format!("a host was removed, and the keys that it knows are still in use: {}. {hint}", error.message)

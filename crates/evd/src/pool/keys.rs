@@ -73,6 +73,22 @@ fn info(keys: &SharedKeys) -> Result<SharedKeysInfo, ApiError> {
 /// Nothing was changed: a member would be locked out, or no other host could take them although there are others online.
 pub async fn renew(app: &App, member: &Member, by: Author) -> Result<Vec<String>, ApiError> {
     let _one_at_a_time = member.renewing.lock().await;
+    replace(app, member, by).await
+}
+
+/// Renews the keys if a host that has left knows them.
+///
+/// # Errors
+/// As [`renew`].
+pub async fn renew_if_known_outside(app: &App, member: &Member) -> Result<(), ApiError> {
+    let _one_at_a_time = member.renewing.lock().await;
+    if member.state().shared_keys.known_outside {
+        replace(app, member, Author::Pool).await?;
+    }
+    Ok(())
+}
+
+async fn replace(app: &App, member: &Member, by: Author) -> Result<Vec<String>, ApiError> {
     let state = member.state();
     check(&state)?;
     let next = member.keys().successor(state.shared_keys.generation)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ev_api::pool::{JoinToken, JoinTokenRequest, Role, TokenCreate, TokenCreated, TokenView};
-use ev_api::token::{AdminToken, JoinTokenText};
+use ev_api::token::{AdminToken, Fingerprint, JoinTokenText};
 use ev_api::user::RoleOn;
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
@@ -17,7 +17,8 @@ use ipnet::IpNet;
 use super::roles;
 use crate::errors::refuse;
 use crate::host::clock::{timestamp, unix_ms_now};
-use crate::ops::Call;
+use crate::ops::{Call, to_the_end};
+use crate::pool::keys;
 use crate::pool::secrets::{self, API_TOKEN_VALID_S, fingerprint, hash, secret};
 
 /// How long the end of a token takes to be in this host's copy of the state.
@@ -29,6 +30,17 @@ const API_TOKEN_VALID_S_MAX: u64 = 3650 * 24 * 3600;
 /// Longest validity of a one-time token.
 const TOKEN_VALID_S_MAX: u64 = 7 * 24 * 3600;
 
+/// A token names the pool's authority. A renewal of the keys that is due would end the token, so it comes first.
+async fn lasting_fingerprint(call: &Call) -> Result<Fingerprint, ApiError> {
+    let own = call.clone();
+    let renewal = async move { keys::renew_if_known_outside(&own.app, &own.member).await };
+    // The pool tries again by itself, and raises an alert meanwhile.
+    if let Err(error) = to_the_end("renewing the pool's keys", renewal).await {
+        tracing::warn!(%error, "the keys were not renewed before a token was made");
+    }
+    fingerprint(&call.member.keys().shared.authority_certificate)
+}
+
 pub async fn create_for_host(call: &Call, request: JoinTokenRequest) -> Result<JoinToken, ApiError> {
     if !(1..=TOKEN_VALID_S_MAX).contains(&request.valid_s) {
         return refuse(
@@ -37,12 +49,9 @@ pub async fn create_for_host(call: &Call, request: JoinTokenRequest) -> Result<J
             format!("give 1 to {TOKEN_VALID_S_MAX} s"),
         );
     }
+    let fingerprint = lasting_fingerprint(call).await?;
     let expires_unix_ms = unix_ms_now().saturating_add(request.valid_s.saturating_mul(1000));
-    let token = JoinTokenText {
-        fingerprint: fingerprint(&call.member.keys().shared.authority_certificate)?,
-        secret: secret(),
-        address: call.app.config.api_address(),
-    };
+    let token = JoinTokenText { fingerprint, secret: secret(), address: call.app.config.api_address() };
     let command = Command::TokenAdd {
         hash: hash(&token.secret),
         token: Token { purpose: TokenPurpose::JoinHost, expires_unix_ms, used: false, used_by: None },
@@ -52,7 +61,7 @@ pub async fn create_for_host(call: &Call, request: JoinTokenRequest) -> Result<J
 }
 
 pub async fn create(call: &Call, request: TokenCreate) -> Result<TokenCreated, ApiError> {
-    let fingerprint = fingerprint(&call.member.keys().shared.authority_certificate)?;
+    let fingerprint = lasting_fingerprint(call).await?;
     let rights = rights(&call.state(), &request)?;
     let token = AdminToken { fingerprint, secret: secret() };
     let hash = hash(&token.secret);
