@@ -47,6 +47,15 @@ impl TinyGuest {
         Ok(guest)
     }
 
+    /// The same, for measuring how long the guest stands still. TCP then repeats a lost request at even intervals.
+    /// Otherwise it doubles them, and a standstill of 1.2 s can look like one of 2.7 s.
+    pub fn connect_eagerly(address: &str) -> Result<Self, ClientError> {
+        let guest = Self::connect_patiently(address)?;
+        rustix::net::sockopt::set_tcp_thin_linear_timeouts(guest.reader.get_ref(), true)
+            .map_err(std::io::Error::from)?;
+        Ok(guest)
+    }
+
     /// Sends one command, returns the answer's words.
     pub fn call(&mut self, command: &str) -> Result<Vec<String>, ClientError> {
         writeln!(self.reader.get_mut(), "{command}")?;

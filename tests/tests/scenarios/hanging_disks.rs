@@ -39,7 +39,7 @@ impl Standstill {
 /// A client of the guest that writes and flushes from now on. It keeps its connection: an attempt to connect during a takeover
 /// would add the client's own timeout to the wait.
 fn load(lab: &TestLab, before: &LoadReport) -> Load {
-    let load = Load::start(lab, before.acknowledged, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
+    let load = Load::start(lab, before.acknowledged, || TinyGuest::connect_eagerly(TinyImage::ADDRESS));
     load.wait_for_more(10, LIMIT);
     load
 }
