@@ -125,6 +125,7 @@ pub struct Part {
 }
 
 /// Each test of `--all` that is no decision is in the first part that selects it.
+/// The parts run from the last to the first, because a scenario that no change runs is most likely to fail.
 pub fn parts_of_all() -> Vec<Part> {
     let first = format!("not binary(scenarios) | {}", chosen_scenarios());
     let parts = [
@@ -139,7 +140,9 @@ pub fn parts_of_all() -> Vec<Part> {
         left = format!("({left}) & not ({selected})");
         Part { name, profile, usual_s, filter }
     };
-    parts.into_iter().map(part).collect()
+    let mut parts: Vec<Part> = parts.into_iter().map(part).collect();
+    parts.reverse();
+    parts
 }
 
 pub fn all() -> String {
