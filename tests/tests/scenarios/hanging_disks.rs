@@ -131,6 +131,26 @@ fn a_disk_that_hangs_on_either_host_stops_a_level_3_guest_for_two_seconds_at_mos
 }
 
 #[test]
+fn the_guest_continues_on_the_standby_although_a_pause_fails_before_the_storage_timeout() {
+    let lab = TestLab::up(2, 1);
+    let (system, first) = System::tiny_with_writes(&lab);
+    // Slow flushes make the timeout as long.
+    system.pool.ok("h1", &["pool-set", "--storage-timeout", "15000"]);
+    let boot_id = system.boot_id();
+    first.wait_for_more(50, LIMIT);
+    lab.hang_disk("h1", DiskKind::Storage).expect("hangs");
+    eventually("the guest to continue on h2", Duration::from_secs(20), || {
+        let host = system.view("h2").active;
+        if host.as_deref() == Some("h2") { Ok(()) } else { Err(format!("it is on {host:?}")) }
+    });
+    first.wait_for_more(10, LIMIT);
+    lab.answer_disk("h1", DiskKind::Storage).expect("answers");
+    system.protected("h1");
+    assert_eq!(system.boot_id(), boot_id);
+    assert_nothing_is_missing(&lab, &first.stop());
+}
+
+#[test]
 fn a_disk_that_hangs_at_the_first_checkpoint_does_not_end_the_guest() {
     let lab = TestLab::up(2, 1);
     let system = System::start_tiny(&lab);

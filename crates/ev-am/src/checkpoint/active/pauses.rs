@@ -86,6 +86,19 @@ pub async fn empty_caches(disks: &DiskHandles) -> Duration {
     start.elapsed()
 }
 
+/// Waits until the disks have answered all requests of the guest.
+///
+/// A pause fails when a request hangs. The standby must outlast that, because the guest continues there when the storage timeout is over.
+pub async fn finish_requests(disks: &DiskHandles) {
+    let deadline = Instant::now() + EMPTYING_TIME_MAX;
+    let settling: Vec<_> = in_service(disks).filter_map(|disk| disk.settle(false).ok()).collect();
+    let wait = move || settling.into_iter().for_each(|disk| _ = disk.wait(deadline));
+    let _ = tokio::task::spawn_blocking(wait).await;
+    for disk in in_service(disks) {
+        let _ = disk.guest_resumes();
+    }
+}
+
 /// Waits until the flushes that were answered early are done on this host, and returns whether the guest's frames may leave.
 ///
 /// If a flush has failed, the guest believes in data that may be lost. Then this ends the guest, as a power failure would.

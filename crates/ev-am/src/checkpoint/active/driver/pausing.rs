@@ -12,7 +12,7 @@ use ev_vm::checkpoint::{Capture, EpochBuffer};
 use ev_wire::lease::boot_time;
 
 use super::Driver;
-use crate::checkpoint::active::pauses::{empty_caches, made_durable};
+use crate::checkpoint::active::pauses::{empty_caches, finish_requests, made_durable};
 use crate::checkpoint::active::work::{self, Captured, Done, Inner, Pending};
 use crate::checkpoint::lane::encode_frames;
 
@@ -78,6 +78,9 @@ impl Driver {
             } else if work::has_died(&guest).await {
                 return tracing::warn!(%epoch, "QEMU died; the standby has what was confirmed");
             } else {
+                if epoch > Epoch::FIRST {
+                    finish_requests(&disks).await;
+                }
                 done
             };
             if made_durable(&disks, &guest).await {
