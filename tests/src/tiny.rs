@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use ev_pace::deadline;
+use rustix::net::sockopt;
 
 use crate::client::ClientError;
 use crate::load::Service;
@@ -51,8 +52,10 @@ impl TinyGuest {
     /// Otherwise it doubles them, and a standstill of 1.2 s can look like one of 2.7 s.
     pub fn connect_eagerly(address: &str) -> Result<Self, ClientError> {
         let guest = Self::connect_patiently(address)?;
-        rustix::net::sockopt::set_tcp_thin_linear_timeouts(guest.reader.get_ref(), true)
-            .map_err(std::io::Error::from)?;
+        let socket = guest.reader.get_ref();
+        // With BBR, Linux ignores the second option.
+        sockopt::set_tcp_congestion(socket, "reno").map_err(std::io::Error::from)?;
+        sockopt::set_tcp_thin_linear_timeouts(socket, true).map_err(std::io::Error::from)?;
         Ok(guest)
     }
 
