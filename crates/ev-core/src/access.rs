@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
-use crate::features::FeatureLevel;
 use crate::ids::VmId;
 
 /// What somebody may do. Each role includes the ones before it.
@@ -32,15 +31,6 @@ pub struct Grant {
 
 impl Grant {
     pub const ADMINISTRATOR: Self = Self { role: Role::Administrator, on: Scope::Pool };
-
-    /// The lowest feature level at which a member understands this grant.
-    #[must_use]
-    pub fn needs(&self) -> FeatureLevel {
-        match self.on {
-            Scope::Pool | Scope::Vm(_) => FeatureLevel::FIRST,
-            Scope::Label(_) => FeatureLevel::LABELS,
-        }
-    }
 }
 
 /// Where a role is valid.

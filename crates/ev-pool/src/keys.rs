@@ -35,7 +35,7 @@ impl PoolNode {
     fn has_unknown_key(&self) -> bool {
         let (state, me) = (self.shared.state.borrow(), self.shared.me.member);
         state.members.contains_key(&me)
-            && state.features_at(unix_ms()) >= FeatureLevel::KNOWN_KEYS
+            && state.features_at(unix_ms()) >= FeatureLevel::FLOOR
             && state.key_of(me) != Some(&self.shared.identity.key_hash())
     }
 }

@@ -283,18 +283,6 @@ impl VmConfig {
         } else if self.cpu_model.contains(',') {
             // An older program takes all of the model for a name.
             FeatureLevel::PROCESSOR_MODELS
-        } else if self.all_disks().any(|(_, disk)| disk.begins_with_data) {
-            FeatureLevel::IMPORTED_DISKS
-        } else if self.agent_port {
-            FeatureLevel::GUEST_AGENTS
-        } else if self.all_disks().any(|(_, disk)| !disk.storages.is_empty()) {
-            FeatureLevel::STORAGES
-        } else if self.devices.has_bridge {
-            FeatureLevel::HOT_PLUG
-        } else if !is_default(&self.system) || !is_default(&self.devices) {
-            FeatureLevel::WINDOWS
-        } else if self.firmware_disk.is_some() {
-            FeatureLevel::FIRMWARE_DISKS
         } else {
             FeatureLevel::FIRST
         }

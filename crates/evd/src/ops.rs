@@ -111,7 +111,8 @@ impl Call {
     /// # Errors
     /// The state refuses it, or the pool cannot commit now.
     pub async fn propose(&self, command: Command) -> Result<Outcome, ApiError> {
-        let is_supported = self.state().features_at(unix_ms_now()) >= FeatureLevel::JOBS;
+        // Below the floor, a person must still be able to remove the member that keeps the pool there.
+        let is_supported = self.state().features_at(unix_ms_now()) >= FeatureLevel::FLOOR;
         let key = self.once.lock().unwrap_or_else(PoisonError::into_inner).take().filter(|_| is_supported);
         let Some(key) = key else { return self.member.propose_by(self.by.clone(), command).await };
         let once = Command::Once { key: key.clone(), command: Box::new(command) };

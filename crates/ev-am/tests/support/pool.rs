@@ -163,7 +163,7 @@ impl Pool {
     /// Gives the VM, which is off, UEFI firmware and the disk for its variables.
     pub fn use_uefi(&self) {
         let mut inner = self.inner.lock().unwrap();
-        inner.state.features = FeatureLevel::FIRMWARE_DISKS;
+        inner.state.features = FeatureLevel::FLOOR;
         let config = &mut inner.state.vms.get_mut(&VM).unwrap().config;
         (config.firmware, config.memory_mib) = (Firmware::Uefi, 256);
         let size_bytes = ev_vm::firmware::variables_bytes().expect("OVMF is installed");

@@ -29,9 +29,9 @@ proptest! {
                 0 => vm.authority.memory = None,
                 1 => vm.authority.closing = true,
                 2 => vm.desired = Desired::Reboot,
-                3 => state.features = FeatureLevel(8),
+                3 => state.features = FeatureLevel::FLOOR,
                 4 => state.members.get_mut(&H2).unwrap().qemu_version = "10.0.0".to_owned(),
-                5 => managers.extend([(H2, FeatureLevel(8))]),
+                5 => managers.extend([(H2, FeatureLevel::FLOOR)]),
                 _ => managers.retain(|host, _| *host != H1),
             }
         }

@@ -129,7 +129,6 @@ impl PoolState {
     /// The same by the isolation rule. The other host is awaited, so nothing is forgotten about it.
     pub fn continue_by_rule(&mut self, unix_ms: u64, me: HostId, first_number: u64) {
         let others = self.leave_others(me, first_number);
-        self.features = self.features.max(FeatureLevel::ISOLATION);
         self.follow_hosts_keys();
         for host in others {
             self.awaited.insert(host.id);
@@ -144,13 +143,10 @@ impl PoolState {
         self.members.extend(own.into_iter().map(|member| (member.id, member)));
         self.next_member = first_number.max(self.next_member);
         self.continued.push(Continuation { host: me, first_number });
-        // Members of earlier releases compare whole lists, so nothing is removed while the pool can have such members.
-        if self.features >= FeatureLevel::LAST_STEPS {
-            let surplus = self.continued.len().saturating_sub(STEPS_MAX);
-            self.continued.drain(..surplus);
-        }
+        let surplus = self.continued.len().saturating_sub(STEPS_MAX);
+        self.continued.drain(..surplus);
         // An older program would not know whom it must not let in.
-        self.features = self.features.max(FeatureLevel::LEFT_BEHIND);
+        self.features = self.features.max(FeatureLevel::FLOOR);
         for host in others.iter().filter(|member| member.kind == MemberKind::Host) {
             for vm in self.vms.values_mut().chain(self.deleted.values_mut().map(|deleted| &mut deleted.vm)) {
                 if let Some(record) = vm.hosts.contains(&host.id).then(|| without_replicas_on(vm, host.id)).flatten() {

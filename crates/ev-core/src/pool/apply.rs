@@ -21,8 +21,8 @@ impl PoolState {
         let first_event = self.next_event;
         let note = self.note_before(&command);
         let causes = self.causes_at(unix_ms);
-        // Members of earlier releases keep no causes.
-        let tie = self.tie_before(unix_ms, &causes, &command).filter(|_| features >= FeatureLevel::CAUSES);
+        // A log from before the floor must give the same state when a new member applies it.
+        let tie = self.tie_before(unix_ms, &causes, &command).filter(|_| features >= FeatureLevel::FLOOR);
         match self.check_features(command.needs(), unix_ms).and_then(|()| self.try_apply(unix_ms, by.as_ref(), command))
         {
             Ok(outcome) => {

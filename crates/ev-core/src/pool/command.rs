@@ -456,6 +456,9 @@ macro_rules! of_first_release {
             | Self::AdminTokenRevoke { .. }
             | Self::TokenAdd { .. }
             | Self::MemberAdd { .. }
+            | Self::MemberJoin { .. }
+            | Self::SettingsSet { .. }
+            | Self::NetworkAdd { .. }
             | Self::MemberUpdate { .. }
             | Self::MemberRemove { .. }
             | Self::MemberSupports { .. }
@@ -473,6 +476,52 @@ macro_rules! of_first_release {
     };
 }
 
+/// Matches the other commands that need no more than the floor.
+macro_rules! of_floor {
+    () => {
+        Self::NetworkSet { .. }
+            | Self::VmDevices { .. }
+            | Self::VmMove { .. }
+            | Self::VmMoveByRestart { .. }
+            | Self::VmMoveEnd { .. }
+            | Self::MemberReturn { .. }
+            | Self::VmFirmwareDisk { .. }
+            | Self::StorageMark { .. }
+            | Self::StorageSetBack { .. }
+            | Self::Storages { .. }
+            | Self::VmBoot { .. }
+            | Self::MemberKey { .. }
+            | Self::KeysRenewed { .. }
+            | Self::SessionHandOver { .. }
+            | Self::OtherPools { .. }
+            | Self::LicenceSet { .. }
+            | Self::SessionBegin { .. }
+            | Self::SecondFactor { .. }
+            | Self::VmLabels { .. }
+            | Self::UserSet { .. }
+            | Self::UserInvite { .. }
+            | Self::UserRemove { .. }
+            | Self::AuditMark { .. }
+            | Self::UserPassword { .. }
+            | Self::SessionUse { .. }
+            | Self::SessionEnd { .. }
+            | Self::LimitedTokenAdd { .. }
+            | Self::AdminTokenUse { .. }
+            | Self::ApiNames { .. }
+            | Self::WebAuthoritySet { .. }
+            | Self::CertificateSet { .. }
+            | Self::JobStep { .. }
+            | Self::JobOver { .. }
+            | Self::ImageJob { .. }
+            | Self::ReceiverMessage { .. }
+            | Self::ReceiverRemove { .. }
+            | Self::ReceiverTold { .. }
+            | Self::MemberTells { .. }
+            | Self::SnmpReaderSet { .. }
+            | Self::SnmpReaderRemove { .. }
+    };
+}
+
 impl Command {
     /// Records what happened to an object without a command of its own.
     #[must_use]
@@ -486,72 +535,28 @@ impl Command {
     pub fn needs(&self) -> FeatureLevel {
         match self {
             Self::VmCreate { config, .. } => config.needs(),
-            Self::VmCreateWhole { vm } => vm.config.needs().max(FeatureLevel::WHOLE_VMS),
-            Self::NetworkAdd { network } => network.settings.needs(),
-            Self::NetworkSet { .. } => FeatureLevel::UPLINKS,
+            Self::VmCreateWhole { vm } => vm.config.needs().max(FeatureLevel::FLOOR),
             Self::VmDevices { devices, .. } if devices.are_extra() => FeatureLevel::EXTRA_DEVICES,
-            Self::VmDevices { .. } => FeatureLevel::WINDOWS,
             Self::Snapshot { change, .. } => change.needs(),
             Self::Backups { change, .. } => change.needs(),
             Self::JobCancel { .. } | Self::UserRestore { .. } | Self::Guard { .. } => FeatureLevel::SAFE_BACKUPS,
             Self::VmHardware { change, .. } => change.needs(),
             Self::VmAuthority { change, .. } => change.needs(),
-            Self::VmMove { .. } | Self::VmMoveByRestart { .. } | Self::VmMoveEnd { .. } => FeatureLevel::MOVES,
             Self::VmRelease { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::Maintenance { change, .. } => change.needs(),
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::Schedule { .. } => FeatureLevel::SCHEDULES,
-            Self::MemberReturn { .. } => FeatureLevel::ISOLATION,
-            Self::VmFirmwareDisk { .. } => FeatureLevel::FIRMWARE_DISKS,
-            Self::StorageMark { .. } | Self::StorageSetBack { .. } => FeatureLevel::STORAGE_MARKS,
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,
             Self::Storages { change: StorageChange::Rename { .. } } => FeatureLevel::KNOWN_DRIVES,
-            Self::Storages { .. } => FeatureLevel::STORAGES,
-            Self::VmBoot { .. } => FeatureLevel::BOOT_CHOICE,
-            Self::MemberKey { .. } | Self::KeysRenewed { .. } => FeatureLevel::KNOWN_KEYS,
-            Self::MemberJoin { request, key, .. } => join_needs(request.is_some(), key.is_some()),
-            Self::SessionHandOver { .. } => FeatureLevel::HAND_OVERS,
-            Self::OtherPools { .. } => FeatureLevel::OTHER_POOLS,
-            Self::LicenceSet { .. } => FeatureLevel::LICENCE,
-            Self::SessionBegin { session, code, .. } => session.needs(code.is_some()),
-            Self::SecondFactor { .. } => FeatureLevel::SECOND_FACTORS,
-            Self::SettingsSet { settings } => settings.needs(),
-            Self::VmLabels { .. } => FeatureLevel::LABELS,
-            Self::UserSet { grants, .. } => grants_need(grants),
-            Self::UserInvite { .. } | Self::UserRemove { .. } | Self::AuditMark { .. } => FeatureLevel::USERS,
-            Self::UserPassword { .. } | Self::SessionUse { .. } | Self::SessionEnd { .. } => FeatureLevel::USERS,
-            Self::LimitedTokenAdd { rights, .. } => rights.grant.needs().max(FeatureLevel::WEB),
-            Self::AdminTokenUse { .. } | Self::ApiNames { .. } => FeatureLevel::WEB,
-            Self::WebAuthoritySet { .. } | Self::CertificateSet { .. } => FeatureLevel::WEB,
-            Self::AdminTokenAdd { rights: Some(rights), .. } => rights.grant.needs().max(FeatureLevel::TOKEN_RIGHTS),
             Self::Job { kind, begin, .. } => kind.needs(begin.as_deref()),
-            Self::JobStep { command: Some(command), .. } => command.needs().max(FeatureLevel::JOBS),
-            Self::Once { command, .. } => command.needs().max(FeatureLevel::JOBS),
-            Self::JobStep { .. } | Self::JobOver { .. } => FeatureLevel::JOBS,
-            Self::ImageJob { .. } => FeatureLevel::IMAGE_JOBS,
-            Self::ReceiverMessage { .. } => FeatureLevel::NOTED_MESSAGES,
+            Self::JobStep { command: Some(command), .. } | Self::Once { command, .. } => {
+                command.needs().max(FeatureLevel::FLOOR)
+            }
             Self::ReceiverSet { to, .. } => to.needs(),
-            Self::ReceiverRemove { .. }
-            | Self::ReceiverTold { .. }
-            | Self::MemberTells { .. }
-            | Self::SnmpReaderSet { .. }
-            | Self::SnmpReaderRemove { .. } => FeatureLevel::RECEIVERS,
+            of_floor!() => FeatureLevel::FLOOR,
             of_first_release!() => FeatureLevel::FIRST,
         }
-    }
-}
-
-fn grants_need(grants: &[Grant]) -> FeatureLevel {
-    grants.iter().map(Grant::needs).fold(FeatureLevel::USERS, FeatureLevel::max)
-}
-
-/// The feature level for a member that joins with a request for a certificate, or with a key.
-fn join_needs(has_request: bool, has_key: bool) -> FeatureLevel {
-    match (has_request, has_key) {
-        (_, true) => FeatureLevel::KNOWN_KEYS,
-        (true, false) => FeatureLevel::TOKEN_RIGHTS,
-        (false, false) => FeatureLevel::FIRST,
     }
 }
 

@@ -189,8 +189,8 @@ impl PoolState {
                 note(&object, EventKind::StorageRemoved { storage: name.clone() })
             }
             Command::NetworkSet { id, .. } => note(&self.network_name(*id), EventKind::NetworkChanged),
-            // Members of earlier releases record nothing here.
-            Command::NetworkRemove { id } if self.features >= FeatureLevel::UPLINKS => {
+            // A log from before the floor must give the same state when a new member applies it.
+            Command::NetworkRemove { id } if self.features >= FeatureLevel::FLOOR => {
                 note(&self.network_name(*id), EventKind::NetworkRemoved)
             }
             Command::ReceiverSet { name, to } if matches!(to.way, Way::WatchUrl(_)) => {

@@ -65,7 +65,7 @@ pub(crate) fn upgraded(mut state: PoolState) -> PoolState {
 
 /// The same with a member that keeps the pool at feature level 8.
 pub(crate) fn at_level_8(mut state: PoolState) -> PoolState {
-    state.features = FeatureLevel(8);
+    state.features = FeatureLevel::FLOOR;
     state
 }
 

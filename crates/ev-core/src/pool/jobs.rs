@@ -162,6 +162,11 @@ impl JobKind {
     #[must_use]
     pub fn needs(&self, begin: Option<&Command>) -> FeatureLevel {
         let own = match self {
+            Self::Snapshot { no_freeze: true, .. } => FeatureLevel::UNFROZEN_SNAPSHOTS,
+            Self::Backup { .. } | Self::BackupWork { .. } => FeatureLevel::BACKUPS,
+            Self::UpgradePool => FeatureLevel::UPGRADES,
+            Self::Drill { .. } => FeatureLevel::DRILLS,
+            Self::ChangeDevice { change: DeviceWork::GrowDisk { .. } } => FeatureLevel::GROWING_DISKS,
             Self::Start
             | Self::ShutDown
             | Self::ForceOff
@@ -170,20 +175,15 @@ impl JobKind {
             | Self::Switch { .. }
             | Self::CompareDisks { .. }
             | Self::PutBlocksBack { .. }
-            | Self::Revert { .. } => FeatureLevel::JOBS,
-            Self::ConvertImage { .. } => FeatureLevel::IMAGE_JOBS,
-            Self::Snapshot { no_freeze: true, .. } => FeatureLevel::UNFROZEN_SNAPSHOTS,
-            Self::Snapshot { .. } | Self::RevertToSnapshot { .. } | Self::CloneSnapshot { .. } => {
-                FeatureLevel::SNAPSHOTS
-            }
-            Self::ExportSnapshot { .. } => FeatureLevel::EXPORTS,
-            Self::Backup { .. } | Self::BackupWork { .. } => FeatureLevel::BACKUPS,
-            Self::Move { .. } => FeatureLevel::MOVES,
-            Self::LeaveService { .. } => FeatureLevel::MAINTENANCE,
-            Self::UpgradePool => FeatureLevel::UPGRADES,
-            Self::Drill { .. } => FeatureLevel::DRILLS,
-            Self::ChangeDevice { change: DeviceWork::GrowDisk { .. } } => FeatureLevel::GROWING_DISKS,
-            Self::ChangeDevice { .. } => FeatureLevel::HOT_PLUG,
+            | Self::Revert { .. }
+            | Self::ConvertImage { .. }
+            | Self::Snapshot { .. }
+            | Self::RevertToSnapshot { .. }
+            | Self::CloneSnapshot { .. }
+            | Self::ExportSnapshot { .. }
+            | Self::Move { .. }
+            | Self::LeaveService { .. }
+            | Self::ChangeDevice { .. } => FeatureLevel::FLOOR,
         };
         begin.map_or(own, |begin| begin.needs().max(own))
     }

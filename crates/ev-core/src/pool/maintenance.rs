@@ -156,7 +156,7 @@ pub enum MaintenanceChange {
 impl MaintenanceChange {
     /// The feature level that a member needs to apply this change.
     pub(super) fn needs(&self) -> FeatureLevel {
-        if matches!(self, Self::Carried { .. }) { FeatureLevel::CARRIED_VMS } else { FeatureLevel::MAINTENANCE }
+        if matches!(self, Self::Carried { .. }) { FeatureLevel::CARRIED_VMS } else { FeatureLevel::FLOOR }
     }
 }
 
@@ -305,18 +305,13 @@ impl PoolState {
     ) -> Result<Outcome, Refusal> {
         self.check_turn(host, how)?;
         self.note_leaving(host, by);
-        // All members must get the same state, and those of earlier releases keep the boot at which the maintenance
-        // began.
-        let notes_boot = self.features >= FeatureLevel::PRESENT_BOOT;
         if let Some(known) = self.maintenance.get_mut(&host).filter(|known| known.stage != Stage::Returning) {
             // Whoever wants the host out of service does not want it back because its system was rebooted meanwhile.
             let lasts = how.system_stops && known.how.purpose == Purpose::Maintenance;
             known.how = Leaving { purpose: if lasts { Purpose::Maintenance } else { how.purpose }, ..how };
             known.vms.extend(vms);
             // Otherwise a host that was restarted during its maintenance would return to service instead of rebooting.
-            if notes_boot {
-                known.boot = boot;
-            }
+            known.boot = boot;
             return Ok(Outcome::Job(known.job));
         }
         let job = self.begin_own_job(unix_ms, by, JobKind::LeaveService { host }, self.member_name(host));
@@ -457,8 +452,7 @@ impl PoolState {
         }
         // If the guest is being shut down because its host is leaving, the VM must start again later.
         let stays_on = self.vms.get(&id).is_some_and(|vm| !vm.desired.is_off());
-        // All members must get the same state, and those of earlier releases keep the plan to move the VM back.
-        if stays_on && self.features >= FeatureLevel::CHOSEN_HOSTS {
+        if stays_on {
             for known in self.maintenance.values_mut() {
                 known.vms.remove(&id);
             }

@@ -10,7 +10,6 @@ use super::names::check_name;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::authority::Power;
-use crate::features::FeatureLevel;
 use crate::ids::{HostId, NetworkId};
 use crate::vm::Vm;
 
@@ -70,10 +69,6 @@ impl NetworkSettings {
     #[must_use]
     pub fn mtu(&self) -> u32 {
         self.mtu.unwrap_or(MTU_DEFAULT)
-    }
-
-    pub(super) fn needs(&self) -> FeatureLevel {
-        if self.is_default() { FeatureLevel::FIRST } else { FeatureLevel::UPLINKS }
     }
 
     fn check(&self) -> Result<(), Refusal> {

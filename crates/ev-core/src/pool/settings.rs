@@ -10,7 +10,6 @@ use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::access::Role;
 use crate::authority::Power;
-use crate::features::FeatureLevel;
 use crate::vm::{Level, Vm};
 
 /// Settings of the pool; times in milliseconds. `docs/internals/arbitration.md` has their limits.
@@ -79,21 +78,6 @@ fn one_day() -> u64 {
 
 fn weekly() -> u64 {
     7 * 24 * 3600
-}
-
-impl Settings {
-    /// The feature level that a member needs to know all of them.
-    pub(super) fn needs(&self) -> FeatureLevel {
-        if self.isolation_address.is_some() {
-            FeatureLevel::ISOLATION
-        } else if !self.memory_reserve {
-            FeatureLevel::MEMORY_RESERVE
-        } else if self.second_factor_from.is_some() {
-            FeatureLevel::SECOND_FACTORS
-        } else {
-            FeatureLevel::FIRST
-        }
-    }
 }
 
 impl Default for Settings {

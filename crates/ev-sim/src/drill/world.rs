@@ -145,7 +145,7 @@ impl World {
     }
 
     pub(super) fn guests(&self) -> BTreeMap<VmId, Guest> {
-        let level = if self.has_old_manager { FeatureLevel(8) } else { FeatureLevel::SUPPORTED };
+        let level = if self.has_old_manager { FeatureLevel::FLOOR } else { FeatureLevel::SUPPORTED };
         let guest = |vm: &Vm| Guest {
             // The last report of a dead host can still be valid.
             managers: HOSTS

@@ -179,7 +179,7 @@ impl World {
     fn faults(&mut self, faulty: u64) {
         // A request in this moment can cost a copy: an AM that learns of its record before its settings ends the session.
         let waits = self.is_faultless && self.vm().authority.closing;
-        if self.state.features >= FeatureLevel::MOVES && !waits && self.rng.per_mille(6) {
+        if self.state.features >= FeatureLevel::FLOOR && !waits && self.rng.per_mille(6) {
             if self.rng.per_mille(750) { self.toggle_move() } else { self.change_level() }
         }
         if self.is_faultless || !self.rng.per_mille(faulty) {

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::features::FeatureLevel;
 use ev_core::pool::{AuditMark, Command};
 
 use crate::app::App;
@@ -19,8 +18,7 @@ pub async fn mark(app: Arc<App>, member: Arc<Member>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let newest = app.audit.mark();
-        let is_understood = member.state().features_at(unix_ms_now()) >= FeatureLevel::USERS;
-        if newest.number == told || !is_understood {
+        if newest.number == told {
             continue;
         }
         let mark = AuditMark { unix_ms: unix_ms_now(), number: newest.number, hash: newest.hash };

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ev_core::features::FeatureLevel;
 use ev_core::ids::HostId;
 use ev_core::pool::PoolState;
 use tokio::sync::watch;
@@ -23,10 +22,9 @@ fn targets_of(state: &PoolState, me: HostId) -> Targets {
         .collect::<BTreeMap<_, _>>()
 }
 
-/// The members whose program repeats heartbeats. One that was downgraded says so when it starts.
+/// The members whose program repeats heartbeats: each one that has reported a feature level.
 fn answering(state: &PoolState) -> BTreeSet<HostId> {
-    let answers = state.supports.iter().filter(|(_, support)| support.level >= FeatureLevel::ANSWERED_HEARTBEATS);
-    answers.map(|(member, _)| *member).collect()
+    state.supports.keys().copied().collect()
 }
 
 /// Runs until the task is ended.

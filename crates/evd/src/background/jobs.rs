@@ -50,7 +50,7 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
 /// As the one who asked for it.
 async fn do_part(app: Arc<App>, member: Arc<Member>, number: u64, job: Job) {
     let call = Call::of_master(app, Arc::clone(&member), job.by.unwrap_or(Author::Pool));
-    let (is_done, text) = match carry_out(&call, job.vm, &job.kind, Some(number)).await {
+    let (is_done, text) = match carry_out(&call, job.vm, &job.kind, number).await {
         Ok(None) => return,
         Ok(Some(text)) => (true, text),
         Err(error) => {

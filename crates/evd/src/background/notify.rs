@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::features::FeatureLevel;
 use ev_core::notify::{Progress, Retry, Schedule, noted_message};
-use ev_core::pool::{Command, Event, PoolState, Target, Way};
+use ev_core::pool::{Command, PoolState, Target, Way};
 use ev_notify::{Delivered, Message, PATIENCE};
 use tokio::task::JoinSet;
 
@@ -67,18 +66,14 @@ impl Telling {
 
 /// The message that must be sent now. The pool state notes its newest event first. So if this host dies, the next pool
 /// master sends the same message, and not one with more events. `None`: the pool has not confirmed the note.
-async fn next_message(member: &Member, name: &str, begin: Command, news: Vec<Arc<Event>>) -> Option<Message> {
-    // Members of older releases can't note messages.
-    let is_noted = member.state().features_at(clock::unix_ms_now()) >= FeatureLevel::NOTED_MESSAGES;
-    if is_noted {
-        let term = member.node.leadership().borrow().term;
-        if let Err(error) = member.node.propose_in_term(term, begin, NOTE_TIMEOUT).await {
-            tracing::debug!(receiver = name, %error, "a message waits until the pool has noted it");
-            return None;
-        }
+async fn next_message(member: &Member, name: &str, begin: Command) -> Option<Message> {
+    let term = member.node.leadership().borrow().term;
+    if let Err(error) = member.node.propose_in_term(term, begin, NOTE_TIMEOUT).await {
+        tracing::debug!(receiver = name, %error, "a message waits until the pool has noted it");
+        return None;
     }
     let state = member.state();
-    let events = if is_noted { noted_message(&state, state.receivers.get(name)?) } else { news };
+    let events = noted_message(&state, state.receivers.get(name)?);
     // Without events, it would be a test.
     if events.is_empty() {
         return None;
@@ -127,7 +122,7 @@ impl Work {
                 let (name, to, is_last) = (name.clone(), receiver.to.clone(), telling.schedule.is_last_attempt());
                 self.under_way.spawn(async move {
                     let message = match begin {
-                        Some(begin) => next_message(&member, &name, begin, news).await,
+                        Some(begin) => next_message(&member, &name, begin).await,
                         None => Some(Message::of(&member.pool_name, news)),
                     };
                     let delivered = match message {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ev_api::{ApiError, ErrorCode};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{SnapshotId, VmId};
 use ev_core::pool::{Author, Command, SnapshotChange};
 use ev_core::scrub::copies::{self, Step};
@@ -27,8 +26,7 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let state = member.state();
-        let is_known_to_all = state.features_at(unix_ms_now()) >= FeatureLevel::SNAPSHOTS;
-        if !member.is_master() || !member.node.is_up_to_date() || !is_known_to_all {
+        if !member.is_master() || !member.node.is_up_to_date() {
             continue;
         }
         let again = AGAIN.min(Duration::from_secs(state.settings.scrub_interval_s));

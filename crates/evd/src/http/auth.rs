@@ -9,7 +9,6 @@ use ev_api::route::{About, Row};
 use ev_api::token::AdminToken;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Action, Caller, Object, Scope, SignIn, may};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::MemberId;
 use ev_core::pool::{AdminTokenInfo, Author, Command, MemberKind, NOTED_MS, PoolState, Session, token_id};
 use ev_wire::identity::{Role as PeerRole, peer_of_certificates};
@@ -155,7 +154,7 @@ fn note_token_use(app: &App, known: &Known) {
     let (Author::Token(id), Some(from), Ok(member)) = (&known.by, known.from, app.member()) else { return };
     let (state, now) = (member.state(), unix_ms_now());
     // Only the pool master records the use of a token. Other hosts forward requests to it.
-    if !member.is_master() || state.features_at(now) < FeatureLevel::WEB {
+    if !member.is_master() {
         return;
     }
     let is_news = |(hash, token): &(&String, &AdminTokenInfo)| hash.starts_with(id) && token.is_use_news(now, from);

@@ -167,7 +167,7 @@ impl Reader {
     async fn ask_master(&mut self) -> Option<Lines> {
         let address = self.call.member.master_api()?;
         let from = StreamFrom { since: self.since.take(), events_since: self.told.event, direct: true };
-        let client = self.token.as_ref().zip(self.call.from.filter(|_| self.call.member.knows_clients()));
+        let client = self.token.as_ref().zip(self.call.from);
         if let (Some(token), None) = (&self.token, client) {
             // As the one who asked, with no more rights.
             let client = Client::new(Target::Remote { addresses: vec![address], token: token.clone() });

@@ -57,7 +57,7 @@ async fn ask_master(member: &Member, address: SocketAddr, door: Door, request: R
             Err(error) => ApiError { error: ErrorCode::NoMaster, ..error }.into(),
         },
         // A browser perhaps trusts only the certificate of the host that its page came from.
-        Door::Remote(from) if is_of_page(request.headers()) && member.knows_clients() => {
+        Door::Remote(from) if is_of_page(request.headers()) => {
             let token = auth::token(request.headers());
             let passed_on = async {
                 let request = if token.is_none() { whole(request).await? } else { request };

@@ -10,13 +10,11 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::features::FeatureLevel;
 use ev_core::pool::PoolState;
 
 use super::Door;
 use super::answer::Instead;
 use crate::app::App;
-use crate::host::clock::unix_ms_now;
 use crate::ops::access::audit;
 use crate::remote::{PASSED_ON_FOR, SENT_BY_PAGE};
 
@@ -70,9 +68,7 @@ fn page(state: &PoolState, headers: &HeaderMap) -> Result<Option<HeaderValue>, A
     let host = text(headers, header::HOST.as_str());
     // Every browser says whom it asks. A program may leave that out.
     let is_page = is_of_page(headers);
-    // Until all members are upgraded, nobody can enter a name.
-    let is_checked = is_page || state.features_at(unix_ms_now()) >= FeatureLevel::WEB;
-    if !host.is_empty() && is_checked && !state.is_called(&host, is_page) {
+    if !host.is_empty() && !state.is_called(&host, is_page) {
         return Err(other_host(state, &host).field(header::HOST.as_str()));
     }
     match headers.get(header::ORIGIN) {

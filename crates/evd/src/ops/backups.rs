@@ -103,11 +103,11 @@ pub fn carry_out<'a>(
     call: &'a Call,
     vm: Option<VmId>,
     kind: &'a JobKind,
-    job: Option<u64>,
+    job: u64,
 ) -> BoxFuture<'a, Result<Option<String>, ApiError>> {
     Box::pin(async move {
-        let Some(engine) = job.and_then(|job| Engine::of_job(job, vm, kind)) else { return Ok(None) };
-        let End { outcome, notes, .. } = Box::pin(Driver::new(call, job, None).run(engine)).await;
+        let Some(engine) = Engine::of_job(job, vm, kind) else { return Ok(None) };
+        let End { outcome, notes, .. } = Box::pin(Driver::new(call, Some(job), None).run(engine)).await;
         if let JobKind::Backup { target, .. }
         | JobKind::BackupWork { target, work: BackupWork::Verify { .. } | BackupWork::Delete { .. } } = kind
         {

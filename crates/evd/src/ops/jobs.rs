@@ -6,7 +6,6 @@ use ev_api::job::{JobProgress, JobState, JobView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Action, Scope, may};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::jobs::{Look, Progress, look};
 use ev_core::pool::{BackupWork, Command, Job, JobKind, Outcome, PoolState};
@@ -28,16 +27,8 @@ use crate::pool::member::Member;
 /// # Errors
 /// The command is refused, or can't be committed now.
 pub async fn begin(call: &Call, vm: VmId, kind: JobKind, begin: Option<Command>) -> Result<Option<u64>, ApiError> {
-    if call.state().features_at(unix_ms_now()) >= FeatureLevel::JOBS {
-        let outcome = call.propose(Command::Job { vm, kind, begin: begin.map(Box::new) }).await?;
-        return Ok(if let Outcome::Job(number) = outcome { Some(number) } else { None });
-    }
-    // An older member does not know jobs yet. The work is the same.
-    match begin {
-        Some(command) => drop(call.propose(command).await?),
-        None => drop(carry_out(call, Some(vm), &kind, None).await?),
-    }
-    Ok(None)
+    let outcome = call.propose(Command::Job { vm, kind, begin: begin.map(Box::new) }).await?;
+    Ok(if let Outcome::Job(number) = outcome { Some(number) } else { None })
 }
 
 /// Does the pool master's part of a job. Until its change of the pool state is committed, another master does it again. Returns how the job ended, unless that shows by
@@ -45,12 +36,7 @@ pub async fn begin(call: &Call, vm: VmId, kind: JobKind, begin: Option<Command>)
 ///
 /// # Errors
 /// The job has failed: why.
-pub async fn carry_out(
-    call: &Call,
-    vm: Option<VmId>,
-    kind: &JobKind,
-    job: Option<u64>,
-) -> Result<Option<String>, ApiError> {
+pub async fn carry_out(call: &Call, vm: Option<VmId>, kind: &JobKind, job: u64) -> Result<Option<String>, ApiError> {
     match (kind, vm) {
         (JobKind::ConvertImage { image, host }, _) => images::follow(call, *image, *host).await.map(Some),
         (JobKind::ExportSnapshot { snapshot, host, disks, key, .. }, _) => {
@@ -99,23 +85,17 @@ pub async fn carry_out(
     }
 }
 
-/// Commits a part of a job, unless the job is over: somebody may have asked for something else meanwhile. Without a job, the command alone.
+/// Commits a part of a job, unless the job is over: somebody may have asked for something else meanwhile.
 ///
 /// # Errors
 /// The job is over, or the command is refused or can't be committed now.
-pub async fn step(call: &Call, job: Option<u64>, command: Option<Command>) -> Result<(), ApiError> {
-    let command = match (job, command) {
-        (Some(number), command) => Command::JobStep { number, command: command.map(Box::new) },
-        (None, Some(command)) => command,
-        (None, None) => return Ok(()),
-    };
-    call.propose(command).await.map(drop)
+pub async fn step(call: &Call, job: u64, command: Option<Command>) -> Result<(), ApiError> {
+    call.propose(Command::JobStep { number: job, command: command.map(Box::new) }).await.map(drop)
 }
 
 /// Whether the change of the pool state that brings a job about is made. An earlier pool master may have been late.
-pub fn is_begun(call: &Call, job: Option<u64>) -> bool {
-    let state = call.state();
-    job.and_then(|job| state.jobs.get(&job)).is_some_and(|job| job.is_begun)
+pub fn is_begun(call: &Call, job: u64) -> bool {
+    call.state().jobs.get(&job).is_some_and(|job| job.is_begun)
 }
 
 /// How far a job is, by what this host has heard lately.

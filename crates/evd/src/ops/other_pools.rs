@@ -54,7 +54,7 @@ pub async fn set(call: &Call, name: String, how: OtherPoolSet) -> Result<Done, A
     let pool = OtherPool { addresses: how.addresses, fingerprint: pinned.to_string() };
     let (_, found) = look(&name, &pool).await?;
     // An older pool would take a session through this console for one of its own, and let it do everything.
-    if found.features < FeatureLevel::OTHER_POOLS.0 {
+    if found.features < FeatureLevel::FLOOR.0 {
         let message = format!("the pool {name} can't limit what other consoles do there: its Evenkeel is too old");
         return refuse(ErrorCode::Refused, message, "upgrade all its members, and try again an hour later");
     }

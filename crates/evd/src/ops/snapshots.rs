@@ -89,7 +89,7 @@ pub async fn take(call: &Call, vm: &str, request: SnapshotTake) -> Result<Done, 
     let wanted = Wanted { host, force, no_freeze };
     let plan = take::planned(&call.member, &state, vm, wanted)?;
     for host in state.hosts().filter(|host| plan.asked.union(&plan.hosts).any(|asked| *asked == host.id)) {
-        let needs = if no_freeze { FeatureLevel::UNFROZEN_SNAPSHOTS } else { FeatureLevel::SNAPSHOTS };
+        let needs = if no_freeze { FeatureLevel::UNFROZEN_SNAPSHOTS } else { FeatureLevel::FLOOR };
         check_manager(&call.member, vm, host, needs)?;
     }
     notes.extend(room::check(call, &state, vm, &plan, NewCopiesFor::Snapshot).await?);

@@ -155,7 +155,7 @@ pub async fn admit(member: &Member, request: JoinRequest) -> Result<JoinAnswer, 
     let known = state.hosts().find(|host| host.uuid == request.record.uuid && host.name == request.record.name);
     let its_request = secrets::hash(&request.key_request);
     let (host, warnings) = match known {
-        Some(host) if is_lost_answer(&state, token, &its_request) => (host.id, Vec::new()),
+        Some(host) if is_lost_answer(token, &its_request) => (host.id, Vec::new()),
         Some(_) | None => {
             if token.used {
                 return Err(refusals::of_state(&Refusal::TokenUsed));
@@ -164,15 +164,14 @@ pub async fn admit(member: &Member, request: JoinRequest) -> Result<JoinAnswer, 
                 return Err(refusals::of_state(&Refusal::TokenExpired));
             }
             let warnings = check_fit(&state, &request)?;
-            let knows = |level| state.features_at(unix_ms_now()) >= level;
             let mut record = Box::new(request.record.clone());
             // An older member would drop the models. The host reports them when all members know them.
-            record.cpu.offer.take_if(|_| !knows(FeatureLevel::PROCESSOR_MODELS));
+            record.cpu.offer.take_if(|_| state.features_at(unix_ms_now()) < FeatureLevel::PROCESSOR_MODELS);
             let command = Command::MemberJoin {
                 token_hash: hash,
                 member: record,
-                request: knows(FeatureLevel::TOKEN_RIGHTS).then_some(its_request),
-                key: key_of_request(&request.key_request).filter(|_| knows(FeatureLevel::KNOWN_KEYS)),
+                request: Some(its_request),
+                key: key_of_request(&request.key_request),
             };
             match member.propose_by(Author::Pool, command).await? {
                 Outcome::MemberAdded(id) => (id, warnings),
@@ -198,12 +197,10 @@ pub async fn admit(member: &Member, request: JoinRequest) -> Result<JoinAnswer, 
 }
 
 /// Whether a host asks again because the first answer did not reach it. The answer contains the pool's keys, so nobody else gets it.
-fn is_lost_answer(state: &PoolState, token: &Token, its_request: &str) -> bool {
-    match &token.used_by {
-        Some(used) => used.request == its_request && unix_ms_now() < used.unix_ms.saturating_add(ANSWERED_AGAIN_FOR_MS),
-        // While a member is too old to remember it.
-        None => token.used && state.features_at(unix_ms_now()) < FeatureLevel::TOKEN_RIGHTS,
-    }
+fn is_lost_answer(token: &Token, its_request: &str) -> bool {
+    token.used_by.as_ref().is_some_and(|used| {
+        used.request == its_request && unix_ms_now() < used.unix_ms.saturating_add(ANSWERED_AGAIN_FOR_MS)
+    })
 }
 
 /// Whether the newcomer can run what the pool's hosts run; what to know if so.
@@ -259,10 +256,9 @@ mod tests {
             used: true,
             used_by: Some(UsedBy { request: "its".to_owned(), unix_ms: unix_ms_now() - minutes_ago * 60_000 }),
         };
-        let state = PoolState { features: FeatureLevel::SUPPORTED, ..PoolState::default() };
-        assert!(is_lost_answer(&state, &used(59), "its"));
-        assert!(!is_lost_answer(&state, &used(61), "its"));
-        assert!(!is_lost_answer(&state, &used(1), "another's"));
-        assert!(!is_lost_answer(&state, &Token { used_by: None, ..used(1) }, "its"));
+        assert!(is_lost_answer(&used(59), "its"));
+        assert!(!is_lost_answer(&used(61), "its"));
+        assert!(!is_lost_answer(&used(1), "another's"));
+        assert!(!is_lost_answer(&Token { used_by: None, ..used(1) }, "its"));
     }
 }

@@ -14,7 +14,6 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
-use ev_core::features::FeatureLevel;
 use ev_core::pool::{Author, Command, Member as PoolMember, PoolState, SharedKeysInfo};
 use ev_wire::heartbeat::HeartbeatKey;
 use ev_wire::identity::{AuthorityError, Peer, Role, create_authority, sign_key};
@@ -27,7 +26,6 @@ use super::{seal, secrets, web};
 use crate::app::App;
 use crate::between_hosts::{ShowKeysHere, TakeKeys};
 use crate::errors::internal;
-use crate::host::clock::unix_ms_now;
 use crate::remote;
 
 /// How long another host may take to answer.
@@ -124,10 +122,6 @@ async fn replace(app: &App, member: &Member, by: Author) -> Result<Vec<String>, 
 }
 
 fn check(state: &PoolState) -> Result<(), ApiError> {
-    if state.features_at(unix_ms_now()) < FeatureLevel::KNOWN_KEYS {
-        return Err(ApiError::new(ErrorCode::Refused, "a member of the pool is too old to take new keys")
-            .hint("upgrade Evenkeel on all members; the pool does the rest an hour later"));
-    }
     // It is known by its certificate, which the old authority has signed.
     if let Some(unknown) = state.members.values().find(|member| state.key_of(member.id).is_none()) {
         let text = format!("{} would be locked out, because the pool does not know its own key yet", unknown.name);

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use ev_api::{ApiError, ErrorCode};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, PoolId};
 use ev_core::pool::{Author, Command, Outcome, PoolState};
 use ev_core::troubles::HostTroubles;
@@ -147,12 +146,6 @@ impl Member {
     #[must_use]
     pub fn state(&self) -> Arc<PoolState> {
         Arc::clone(&self.node.state().borrow())
-    }
-
-    /// Whether all members know the header that names the client of a request that another host passes on. Older ones would give it a host's rights.
-    #[must_use]
-    pub fn knows_clients(&self) -> bool {
-        self.state().features_at(clock::unix_ms_now()) >= FeatureLevel::WEB
     }
 
     /// Whether a member of the pool has this address.

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use ev_core::features::FeatureLevel;
 use ev_core::ids::HostId;
 use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_core::troubles::PathFault;
@@ -10,7 +9,6 @@ use ev_core::vm::Vm;
 use ev_wire::am::{AmConfig, MemberEndpoint, Times, Turns};
 
 use crate::app::App;
-use crate::host::clock::unix_ms_now;
 use crate::pool::member::Member;
 
 /// What the AM of `vm` on this host is to know.
@@ -41,8 +39,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         authority_certificate: app.papers.authority_certificate(),
         qemu: app.config.qemu.clone(),
         qemu_user: app.config.qemu_user.clone(),
-        // After a downgrade, an older program could not let such a QEMU use its disks.
-        user_id: app.users.of_vm(vm.number).filter(|_| state.features_at(unix_ms_now()) >= FeatureLevel::OWN_USERS),
+        user_id: app.users.of_vm(vm.number),
         control_group: app.control_group.clone(),
         qemu_data_dir: app.config.qemu_data_dir.clone(),
         times: Times {

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use ev_core::features::FeatureLevel;
 use ev_core::ids::StorageId;
 use ev_core::pool::{Command, PoolState, StorageChange};
 use ev_core::replica_place::StorageFolder;
@@ -18,7 +17,6 @@ use ev_storage::{durable, folder};
 use ev_wire::storage_mark;
 
 use crate::app::App;
-use crate::host::clock::unix_ms_now;
 use crate::pool::looked::Looked;
 use crate::pool::member::Member;
 
@@ -73,8 +71,6 @@ pub async fn watch(app: Arc<App>, member: Arc<Member>) {
 async fn look(app: &Arc<App>, member: &Member, state: &PoolState, marked: &mut Option<Instant>) -> anyhow::Result<()> {
     let vms = app.config.state_dir.join("vms");
     let wanted_file = storage_mark::wanted(&run_folder(app));
-    // Before that the marks of this host's run folder and of its storage are all there is.
-    let is_known_to_all = state.features_at(unix_ms_now()) >= FeatureLevel::STORAGE_MARKS;
     let known = state.storage_mark(member.host);
     // The pool state may not know the last one yet.
     let wanted = known.max(storage_mark::read(&wanted_file)?);
@@ -92,11 +88,11 @@ async fn look(app: &Arc<App>, member: &Member, state: &PoolState, marked: &mut O
             return Err(error).context("the storage can't be used");
         }
     };
-    let set_back = is_known_to_all.then_some(Command::StorageSetBack { host: member.host });
+    let set_back = Command::StorageSetBack { host: member.host };
     let shown = settle(member, &vms, (shown, wanted), marked, set_back).await?;
     want(&wanted_file, shown)?;
     member.looked.set_done();
-    if is_known_to_all && shown > known {
+    if shown > known {
         member.propose(Command::StorageMark { host: member.host, mark: shown }).await?;
         tracing::debug!(mark = shown, "the pool knows the mark of this host's storage");
     }
@@ -110,15 +106,13 @@ async fn settle(
     vms: &Path,
     (mut shown, wanted): (u64, u64),
     marked: &mut Option<Instant>,
-    set_back: Option<Command>,
+    set_back: Command,
 ) -> anyhow::Result<u64> {
     let is_set_back = shown < wanted;
     if is_set_back {
         tracing::warn!(vms = %vms.display(), shown, wanted, "the storage of this host's replicas came back in an older state");
         on_storage(vms, mark_replicas).await.context("cannot note it beside the replicas")?;
-        if let Some(set_back) = set_back {
-            member.propose(set_back).await?;
-        }
+        member.propose(set_back).await?;
         shown = wanted;
     }
     if is_set_back || marked.is_none_or(|at| at.elapsed() >= MARK_INTERVAL) {
@@ -185,7 +179,7 @@ async fn look_at_folder(
     };
     let shown = on_storage(&vms, read).await?;
     let change = StorageChange::SetBack { host: member.host, folder: folder.id };
-    let shown = settle(member, &vms, (shown, wanted), marked, Some(Command::Storages { change })).await?;
+    let shown = settle(member, &vms, (shown, wanted), marked, Command::Storages { change }).await?;
     want(&wanted_file, shown)?;
     Ok(shown)
 }

@@ -11,7 +11,7 @@ pub(super) fn settle(view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
     for vm in view.state.vms.values().filter(|vm| vm.reverting.is_none()) {
         let (next, is_linux) = (vm.devices_of_next_start(), vm.config.system == GuestSystem::Linux);
         for (has_it, level, change) in [
-            (next.has_bridge, FeatureLevel::HOT_PLUG, HardwareChange::AddBridge),
+            (next.has_bridge, FeatureLevel::FLOOR, HardwareChange::AddBridge),
             (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
             (next.has_timers || is_linux, FeatureLevel::EXTRA_DEVICES, HardwareChange::AddTimers),
         ] {
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn an_older_vm_gets_a_bridge_at_its_next_start() {
         let mut state = protected();
-        let new = master(&state, FeatureLevel::HOT_PLUG);
+        let new = master(&state, FeatureLevel::FLOOR);
         assert_eq!(asked(&new, 1_000, &state), [], "an older member would not know it");
         state = upgraded(state);
         assert_eq!(asked(&master(&state, FeatureLevel::FIRST), 1_000, &state), [], "nor would an older AM");
@@ -90,7 +90,7 @@ mod tests {
         let new = master(&state, FeatureLevel::OFFLOADS);
         assert_eq!(asked(&new, 1_000, &state), [], "an older member would not know it");
         state = upgraded(state);
-        assert_eq!(asked(&master(&state, FeatureLevel(8)), 1_000, &state), [], "nor would an older AM");
+        assert_eq!(asked(&master(&state, FeatureLevel::FLOOR), 1_000, &state), [], "nor would an older AM");
         assert_eq!(asked(&new, 1_000, &state), [HardwareChange::AddOffloads]);
         change(&mut state, HardwareChange::AddOffloads);
         assert_eq!(asked(&new, 1_000, &state), []);

@@ -170,7 +170,7 @@ fn obstacle(view: View<'_>, vm: &Vm, moving: Moving) -> Option<String> {
     }
     let is_older = |host: HostId| {
         let report = view.reports.last(vm.id, host).filter(|_| vm.level != Level::System);
-        report.is_some_and(|(_, report)| report.features < FeatureLevel::MOVES)
+        report.is_some_and(|(_, report)| report.features < FeatureLevel::FLOOR)
     };
     let older = |host: HostId| {
         format!(

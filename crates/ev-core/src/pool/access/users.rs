@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::second_factor::{SecondFactor, SignInCode};
 use crate::access::{Grant, Role, Scope, SignIn};
-use crate::features::FeatureLevel;
 use crate::pool::command::Outcome;
 use crate::pool::events::receivers::Sealed;
 use crate::pool::names::check_name;
@@ -97,20 +96,6 @@ impl Session {
             Some(SignIn::Acts)
         } else {
             Some(SignIn::Looks)
-        }
-    }
-
-    /// The feature level that a member needs to know a session that begins so.
-    #[must_use]
-    pub fn needs(&self, has_code: bool) -> FeatureLevel {
-        if self.hand_over.is_some() {
-            FeatureLevel::HAND_OVERS
-        } else if self.through.is_some() {
-            FeatureLevel::OTHER_POOLS
-        } else if has_code {
-            FeatureLevel::SECOND_FACTORS
-        } else {
-            FeatureLevel::USERS
         }
     }
 

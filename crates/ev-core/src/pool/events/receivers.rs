@@ -64,12 +64,10 @@ impl Target {
     pub fn needs(&self) -> FeatureLevel {
         match self.way {
             Way::Chat(_) | Way::Mail(Mail { oauth: Some(_), .. }) => FeatureLevel::CHATS,
-            Way::Mail(_) | Way::Snmp(_) => FeatureLevel::RECEIVERS,
             Way::Webhook(Webhook { proxy: Some(_), .. }) | Way::WatchUrl(WatchUrl { proxy: Some(_), .. }) => {
                 FeatureLevel::PROXIES
             }
-            Way::Webhook(_) => FeatureLevel::WEBHOOKS,
-            Way::WatchUrl(_) => FeatureLevel::WATCH_URLS,
+            Way::Mail(_) | Way::Snmp(_) | Way::Webhook(_) | Way::WatchUrl(_) => FeatureLevel::FLOOR,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! When the pool may use what a newer version brings.
 
-use super::super::fixtures::{H1, H2, QUORUM, create, pool};
+use super::super::fixtures::{H1, H2, QUORUM, create, pool, vm_id};
 use super::super::*;
 use crate::features::FeatureLevel;
 use crate::ids::MemberId;
@@ -17,7 +17,7 @@ fn report(state: &mut PoolState, unix_ms: u64, id: MemberId, level: FeatureLevel
 }
 
 #[test]
-fn webhooks_and_watch_urls_wait_for_the_upgrades_that_bring_them() {
+fn a_chat_needs_a_newer_level_than_other_receivers() {
     let level = |way| {
         let to = Target { way, secret: None, least: Severity::Warning };
         Command::ReceiverSet { name: "anna".to_owned(), to: Box::new(to) }.needs()
@@ -25,27 +25,27 @@ fn webhooks_and_watch_urls_wait_for_the_upgrades_that_bring_them() {
     let snmp = Snmp { host: "192.0.2.5".to_owned(), port: 162, user: None, is_confirmed: true };
     let hook = Webhook { url: "https://example.org".to_owned(), authority: None, proxy: None };
     let watch = WatchUrl { url: "https://example.org".to_owned(), authority: None, proxy: None };
-    assert_eq!(level(Way::Snmp(snmp)), FeatureLevel::RECEIVERS);
-    assert_eq!(level(Way::Webhook(hook)), FeatureLevel::WEBHOOKS);
+    assert_eq!(level(Way::Snmp(snmp)), FeatureLevel::FLOOR);
+    assert_eq!(level(Way::Webhook(hook)), FeatureLevel::FLOOR);
     let chat = Chat { format: ChatFormat::Slack, server: None, chat: None, authority: None, proxy: None };
     assert_eq!(level(Way::Chat(chat)), FeatureLevel::CHATS);
-    assert_eq!(level(Way::WatchUrl(watch)), FeatureLevel::WATCH_URLS);
+    assert_eq!(level(Way::WatchUrl(watch)), FeatureLevel::FLOOR);
 }
 
 #[test]
-fn a_vm_with_an_imported_disk_waits_for_the_upgrade_that_protects_its_data() {
-    let Command::VmCreate { id, name, mut config, host } = create(1) else { unreachable!("it creates a VM") };
-    config.disks[0].begins_with_data = true;
-    assert_eq!(Command::VmCreate { id, name, config, host }.needs(), FeatureLevel::IMPORTED_DISKS);
-    assert_eq!(create(1).needs(), FeatureLevel::FIRST);
-}
-
-#[test]
-fn messages_are_not_noted_while_a_member_has_an_older_version() {
+fn a_pool_from_before_the_floor_keeps_its_vms_running_and_gets_the_floor_with_the_last_report() {
     let mut state = pool();
-    state.features = FeatureLevel(7);
-    let refusal = state.must_refuse(Command::ReceiverMessage { name: "anna".to_owned(), told: 0, newest: 1 });
-    assert!(matches!(refusal, Refusal::NeedsUpgrade { .. }), "{refusal:?}");
+    state.must(create(1));
+    state.start(1, H1, true);
+    let job = || Command::Job { vm: vm_id(1), kind: JobKind::ShutDown, begin: None };
+    for id in [H1, QUORUM] {
+        report(&mut state, 0, id, FeatureLevel::SUPPORTED);
+    }
+    assert_eq!(state.must_refuse(job()), Refusal::NeedsUpgrade { members: "h2".to_owned() });
+    report(&mut state, 0, H2, FeatureLevel::FLOOR);
+    let unix_ms = 2 * HOUR;
+    assert!(matches!(state.apply(Stamped { unix_ms, by: None, command: job() }), Outcome::Job(_)));
+    assert_eq!(state.features, FeatureLevel::FLOOR);
 }
 
 /// Any command that is not refused.

@@ -3,7 +3,6 @@
 use super::super::*;
 use super::users::{session, with_anna};
 use crate::access::SignIn;
-use crate::features::FeatureLevel;
 
 const MINUTE: u64 = 60_000;
 
@@ -63,12 +62,4 @@ fn pages_that_continue_use_up_the_ten_sessions_of_a_user() {
         state.must(hand_over(&code, &format!("page {number}"), &format!("code {number}")));
     }
     assert_eq!(state.sessions.len(), SESSIONS_OF_USER_MAX);
-}
-
-#[test]
-fn members_of_the_previous_release_get_no_codes() {
-    assert_eq!(begin("first", None).needs(), FeatureLevel::USERS);
-    for new in [begin("first", Some("one")), hand_over("one", "second", "two")] {
-        assert_eq!(new.needs(), FeatureLevel::HAND_OVERS, "{new:?}");
-    }
 }

@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use super::super::fixtures::{create, pool, upgraded, vm_id};
 use super::super::*;
 use crate::access::{Action, Caller, Grant, Object, Role, Scope, SignIn, may};
-use crate::features::FeatureLevel;
 
 const LABELS: [&str; 3] = ["shop", "web", "db"];
 const ACTIONS: [Action; 3] = [Action::See, Action::Operate, Action::Administer];
@@ -52,30 +51,6 @@ fn labels_are_names_and_a_vm_has_a_limited_number_of_them() {
     let many: Vec<&str> = many.iter().map(String::as_str).collect();
     assert!(matches!(state.must_refuse(label(1, &many)), Refusal::TooManyDevices { .. }));
     state.must(label(1, &many[1..]));
-}
-
-#[test]
-fn labels_and_roles_for_them_wait_until_all_members_are_upgraded() {
-    let mut state = pool();
-    state.must(create(1));
-    state.features = FeatureLevel(FeatureLevel::LABELS.0 - 1);
-    let name = || "anna".to_owned();
-    let rights = |grant| TokenRights { grant, expires_unix_ms: u64::MAX };
-    let token = |grant| Command::AdminTokenAdd { hash: "t".to_owned(), name: name(), rights: Some(rights(grant)) };
-    for early in [
-        label(1, &["shop"]),
-        Command::UserSet { name: name(), grants: vec![operator_of_shop()] },
-        token(operator_of_shop()),
-        Command::LimitedTokenAdd {
-            hash: "t".to_owned(),
-            name: name(),
-            rights: rights(operator_of_shop()),
-            networks: Vec::new(),
-        },
-    ] {
-        assert!(matches!(state.must_refuse(early), Refusal::NeedsUpgrade { .. }));
-    }
-    state.must(token(Grant::ADMINISTRATOR));
 }
 
 fn labels() -> impl Strategy<Value = BTreeSet<String>> {

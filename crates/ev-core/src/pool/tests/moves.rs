@@ -5,7 +5,6 @@ use super::super::fixtures::{
 };
 use super::super::*;
 use crate::authority::{AuthorityChange, Power};
-use crate::features::FeatureLevel;
 use crate::ids::{HostId, MemberId, VmId};
 use crate::vm::{KeptReplicas, LeftBy, Level, MoveWay, Moving};
 
@@ -148,13 +147,6 @@ fn what_can_not_move_is_refused() {
     assert_eq!(state.vm(1).moving, Some(Moving { to: H2, way: MoveWay::Memory, hands_over: true }));
     let mut off = upgraded(protected());
     assert_eq!(off.must_refuse(MOVE), Refusal::NotRunning);
-}
-
-#[test]
-fn a_move_waits_until_all_members_are_upgraded() {
-    let mut state = running(Level::Component);
-    state.features = FeatureLevel(6);
-    assert!(matches!(state.must_refuse(MOVE), Refusal::NeedsUpgrade { .. }));
 }
 
 #[test]

@@ -2,9 +2,7 @@
 
 use super::super::fixtures::{pool, upgraded};
 use super::super::*;
-use super::users::{begin, session, with_anna};
 use crate::access::SignIn;
-use crate::features::FeatureLevel;
 
 fn show(name: &str) -> Command {
     let pool = OtherPool { addresses: vec!["192.0.2.21:7411".parse().unwrap()], fingerprint: "a hash".to_owned() };
@@ -45,15 +43,4 @@ fn the_console_of_another_pool_can_only_look_unless_trusted_and_can_never_grant_
     assert_eq!(state.most_through(["office", "lab"]), SignIn::Looks, "the session began through another console");
     state.must(trust(&[]));
     assert_eq!(state.most_through(["office"]), SignIn::Looks);
-}
-
-#[test]
-fn a_session_through_another_console_waits_until_all_members_know_its_limits() {
-    let mut state = with_anna();
-    let through = || Session { through: Some("office".to_owned()), ..session(1_000) };
-    state.features = FeatureLevel::SECOND_FACTORS;
-    state.must(begin("own", session(1_000)));
-    assert!(matches!(state.must_refuse(begin("s", through())), Refusal::NeedsUpgrade { .. }));
-    state.features = FeatureLevel::OTHER_POOLS;
-    state.must(begin("s", through()));
 }

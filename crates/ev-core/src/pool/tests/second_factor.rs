@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use super::super::*;
 use super::users::{session, with_anna};
 use crate::access::{Grant, Role, Scope};
-use crate::features::FeatureLevel;
 
 fn sealed(text: &str) -> Sealed {
     Sealed(text.to_owned())
@@ -123,17 +122,6 @@ fn a_role_can_require_it() {
     assert!(state.lacks_second_factor("anna"), "an offer is none");
     state.must(turn_on("one", 10));
     assert!(!state.lacks_second_factor("anna"));
-}
-
-#[test]
-fn members_of_the_previous_release_get_no_command_that_they_would_misread() {
-    let settings =
-        |from| Command::SettingsSet { settings: Settings { second_factor_from: from, ..Settings::default() } };
-    assert_eq!(begin("s", None).needs(), FeatureLevel::USERS);
-    assert_eq!(settings(None).needs(), FeatureLevel::FIRST);
-    for new in [begin("s", Some(recovery("r1"))), offer("one", None), settings(Some(Role::Viewer))] {
-        assert_eq!(new.needs(), FeatureLevel::SECOND_FACTORS, "{new:?}");
-    }
 }
 
 proptest! {

@@ -112,7 +112,7 @@ impl HardwareChange {
         } else if matches!(self, Self::GrowDisk { .. }) {
             FeatureLevel::GROWING_DISKS
         } else {
-            FeatureLevel::HOT_PLUG
+            FeatureLevel::FLOOR
         }
     }
 }

@@ -163,7 +163,6 @@ impl SnapshotChange {
             Self::Begin { purpose: SnapshotPurpose::Backup, .. } | Self::Restored { .. } => FeatureLevel::BACKUPS,
             Self::Release { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::KeepSingle | Self::Fetched { .. } => FeatureLevel::FETCHED_SNAPSHOTS,
-            Self::EndRevert { .. } => FeatureLevel::ENDED_REVERTS,
             Self::Abandon { .. } => FeatureLevel::SAFE_BACKUPS,
             Self::Begin { .. }
             | Self::Taken { .. }
@@ -171,7 +170,8 @@ impl SnapshotChange {
             | Self::Gone { .. }
             | Self::Delete
             | Self::Revert { .. }
-            | Self::Reverted { .. } => FeatureLevel::SNAPSHOTS,
+            | Self::EndRevert { .. }
+            | Self::Reverted { .. } => FeatureLevel::FLOOR,
         }
     }
 }

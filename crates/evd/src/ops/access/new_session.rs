@@ -3,11 +3,10 @@
 use ev_api::ApiError;
 use ev_api::token::AdminToken;
 use ev_api::user::SignedIn;
-use ev_core::features::FeatureLevel;
 use ev_core::pool::Session;
 
 use crate::desk::OneTimeCode;
-use crate::host::clock::{timestamp, unix_ms_now};
+use crate::host::clock::timestamp;
 use crate::ops::Call;
 use crate::pool::secrets::{fingerprint, hash, secret};
 
@@ -24,9 +23,8 @@ impl NewSession {
     /// The pool's certificate can't be read.
     pub fn make(call: &Call) -> Result<Self, ApiError> {
         let fingerprint = fingerprint(&call.member.keys().shared.authority_certificate)?;
-        let is_supported = call.state().features_at(unix_ms_now()) >= FeatureLevel::HAND_OVERS;
         // Through another pool's console, a code works nowhere.
-        let is_known = is_supported && call.through.is_none() && call.member.node.leader().is_some();
+        let is_known = call.through.is_none() && call.member.node.leader().is_some();
         Ok(Self {
             token: AdminToken { fingerprint, secret: secret() },
             hand_over: is_known.then(secret),

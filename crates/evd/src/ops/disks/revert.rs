@@ -85,7 +85,7 @@ fn check(member: &Member, state: &PoolState, vm: &Vm, host: &PoolMember) -> Resu
 }
 
 /// Returns what was done. Another pool master may have done it already, or a part of it.
-pub async fn carry_out(call: &Call, vm: VmId, host: HostId, job: Option<u64>) -> Result<String, ApiError> {
+pub async fn carry_out(call: &Call, vm: VmId, host: HostId, job: u64) -> Result<String, ApiError> {
     let state = call.state();
     let vm = resolve::vm_by_id(&state, vm)?;
     let host = resolve::host(&state, &state.member_name(host))?;

@@ -44,7 +44,7 @@ impl Known {
                 memory_mib: Some(said.memory_mib),
                 available_mib: said.available_mib,
                 link: None,
-                old_managers: member.live.old_managers(host, FeatureLevel::MOVES),
+                old_managers: member.live.old_managers(host, FeatureLevel::FLOOR),
                 needs_same_qemu: member.live.old_managers(host, FeatureLevel::NEWER_STANDBYS),
                 guest_qemus: member.live.guest_qemus(host),
             }

@@ -18,7 +18,6 @@ use uuid::Uuid;
 
 use crate::between_hosts::{CheckUplink, Uplink};
 use crate::errors::{internal, refuse};
-use crate::host::clock::unix_ms_now;
 use crate::ops::{Call, resolve};
 use crate::pool::create::default_bridge;
 use crate::pool::heartbeats::SILENCE;
@@ -108,10 +107,7 @@ pub async fn check_uplinks(call: &Call, network: &Network) -> Result<(), ApiErro
     if network.settings.is_default() {
         return Ok(());
     }
-    let possible = state
-        .check_features(FeatureLevel::UPLINKS, unix_ms_now())
-        .and_then(|()| state.check_network_settings(network.id, &network.settings));
-    possible.map_err(|refusal| refusals::of_state(&refusal))?;
+    state.check_network_settings(network.id, &network.settings).map_err(|refusal| refusals::of_state(&refusal))?;
     for host in state.hosts().filter(|host| member.is_online(host.id)) {
         let Some(interface) = network.settings.uplink_of(host.id) else { continue };
         let (interface, bridge) = (interface.to_owned(), network.bridge.clone());

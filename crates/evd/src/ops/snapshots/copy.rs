@@ -64,12 +64,7 @@ pub fn home<'a>(
 ///
 /// # Errors
 /// There is no new VM: why.
-pub async fn carry_out(
-    call: &Call,
-    id: SnapshotId,
-    (name, host): (&str, HostId),
-    job: Option<u64>,
-) -> Result<(), ApiError> {
+pub async fn carry_out(call: &Call, id: SnapshotId, (name, host): (&str, HostId), job: u64) -> Result<(), ApiError> {
     let state = call.state();
     let (_, snapshot) = resolve::snapshot(&state, &id.to_string())?;
     let home = resolve::host(&state, &state.member_name(host))?;

@@ -74,15 +74,13 @@ pub fn notes(state: &PoolState, plan: &Plan) -> Vec<String> {
 ///
 /// # Errors
 /// No snapshot was taken: why. No host keeps a part of it.
-pub async fn carry_out(call: &Call, vm: VmId, name: &str, wanted: Wanted, job: Option<u64>) -> Result<(), ApiError> {
+pub async fn carry_out(call: &Call, vm: VmId, name: &str, wanted: Wanted, job: u64) -> Result<(), ApiError> {
     let (begun, mut pause) = (Instant::now(), REPEAT_PAUSE);
     loop {
-        let error = match take_now(call, vm, (name, SnapshotPurpose::Person), wanted, job).await {
+        let error = match take_now(call, vm, (name, SnapshotPurpose::Person), wanted, Some(job)).await {
             Ok(_) => return Ok(()),
             // Meanwhile, an earlier pool master has still taken the snapshot.
             Err(_) if jobs::is_begun(call, job) => return Ok(()),
-            // Without a job, the client waits for this answer, so it gets the error at once.
-            Err(error) if job.is_none() => return Err(error),
             Err(error) => error,
         };
         if !may_pass(error.error) || begun.elapsed() >= REPEATED_MAX {
@@ -171,7 +169,10 @@ async fn take_once(
         match ask(call, &state, vm, &plan, NewCopies { id, hosts: plan.hosts.clone(), no_freeze: wanted.no_freeze })
             .await
         {
-            Ok(change) => jobs::step(call, job, Some(Command::Snapshot { id, change })).await,
+            Ok(change) => match job {
+                Some(job) => jobs::step(call, job, Some(Command::Snapshot { id, change })).await,
+                None => call.propose(Command::Snapshot { id, change }).await.map(drop),
+            },
             Err(error) => Err(error),
         };
     let is_taken = || call.state().snapshots.get(&id).is_some_and(|known| known.standing == SnapshotStanding::Taken);

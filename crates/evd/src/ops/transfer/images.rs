@@ -2,7 +2,6 @@
 
 use ev_api::library::{ImageHome, ImageState, ImageUpload, ImageView, UploadView};
 use ev_api::{ApiError, ErrorCode};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, ImageId, VmId};
 use ev_core::jobs::{Answer, Converts};
 use ev_core::pool::{Command, JobKind, Member as PoolMember, Outcome, PoolState};
@@ -12,7 +11,6 @@ use super::conversions;
 use crate::app::App;
 use crate::between_hosts::{Adopt, AdoptImage, ShowImageHere, ShowImageUploadHere};
 use crate::errors::internal;
-use crate::host::clock::unix_ms_now;
 use crate::ops::protection::placement;
 use crate::ops::{Call, resolve};
 use crate::remote;
@@ -36,9 +34,6 @@ pub fn host_for(call: &Call, upload: &ImageUpload) -> Result<PoolMember, ApiErro
 
 /// Keeps a job for the conversion that the host has begun. The conversion needs no job, so it continues if the pool can't commit one now.
 pub async fn begin_job(call: &Call, host: &PoolMember, name: &str, view: ImageView) -> ImageView {
-    if call.state().features_at(unix_ms_now()) < FeatureLevel::IMAGE_JOBS {
-        return view;
-    }
     let name = if name.is_empty() { view.id.to_string() } else { name.to_owned() };
     let job = match call.propose(Command::ImageJob { image: ImageId(view.id), host: host.id, name }).await {
         Ok(Outcome::Job(number)) => Some(number),

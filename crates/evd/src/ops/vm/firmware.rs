@@ -3,26 +3,20 @@
 use std::time::Duration;
 
 use ev_core::authority::Power;
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{DiskId, VmId};
-use ev_core::pool::{Command, PoolState};
+use ev_core::pool::Command;
 use ev_core::vm::{DiskConfig, FIRMWARE_DISK_PLACE, Firmware, Vm};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::host::clock::unix_ms_now;
 use crate::ops::Call;
 
 /// How long a start waits for the second replica of a new firmware disk. It has half a megabyte.
 const COPY_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOK: Duration = Duration::from_millis(50);
 
-/// A new firmware disk. `None`: a member of the pool is too old for it, or this host has no UEFI firmware. The VM then gets its
-/// firmware disk later.
-pub fn new_disk(state: &PoolState) -> Option<DiskConfig> {
-    if state.features_at(unix_ms_now()) < FeatureLevel::FIRMWARE_DISKS {
-        return None;
-    }
+/// A new firmware disk. `None`: this host has no UEFI firmware. The VM then gets its firmware disk later.
+pub fn new_disk() -> Option<DiskConfig> {
     Some(DiskConfig::new(FIRMWARE_DISK_PLACE, DiskId(Uuid::new_v4()), ev_vm::firmware::variables_bytes()?))
 }
 
@@ -35,7 +29,7 @@ pub async fn ensure(call: &Call, id: VmId) {
     if !vm.hosts.iter().all(|host| member.is_online(*host)) {
         return;
     }
-    let Some(disk) = new_disk(&state) else { return };
+    let Some(disk) = new_disk() else { return };
     let disk_id = disk.id;
     if let Err(error) = call.propose(Command::VmFirmwareDisk { id, disk }).await {
         tracing::warn!(vm = %vm.name, %error, "this VM starts without mirrored UEFI variables");

@@ -219,7 +219,7 @@ pub(super) fn check_hosts(member: &Member, state: &PoolState, vm: &Vm) -> Result
             }
             notes.push(format!("{host_name} is down, cut off or out of service: it gets the change when it is back"));
         } else {
-            check_manager(member, vm, host, FeatureLevel::HOT_PLUG)?;
+            check_manager(member, vm, host, FeatureLevel::FLOOR)?;
         }
     }
     Ok(notes)

@@ -4,12 +4,10 @@ use std::collections::BTreeSet;
 
 use ev_api::ApiError;
 use ev_core::access::{Action, Object, may};
-use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::pool::{Command, check_labels};
 
 use crate::errors::lacking;
-use crate::host::clock::unix_ms_now;
 use crate::ops::Call;
 use crate::pool::refusals::of_state;
 
@@ -29,6 +27,5 @@ pub fn check(call: &Call, labels: Vec<String>) -> Result<BTreeSet<String>, ApiEr
     may(&call.caller, Action::GrantAccess, Object::Pool).map_err(lacking)?;
     let labels: BTreeSet<String> = labels.into_iter().collect();
     check_labels(&labels).map_err(|refusal| of_state(&refusal).field("labels"))?;
-    call.state().check_features(FeatureLevel::LABELS, unix_ms_now()).map_err(|refusal| of_state(&refusal))?;
     Ok(labels)
 }

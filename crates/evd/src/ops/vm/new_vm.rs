@@ -73,15 +73,12 @@ pub async fn config(
     let cpu_model = placement::cpu_model(state, None, request.cpu_model.as_deref())?;
     let mut disks = Vec::new();
     for (place, spec) in request.disks.iter().enumerate() {
-        disks.push(DiskConfig {
-            begins_with_data: spec.image.is_some() && knows_disks_with_data(state),
-            ..disk(call, home, place, spec).await?
-        });
+        disks.push(DiskConfig { begins_with_data: spec.image.is_some(), ..disk(call, home, place, spec).await? });
     }
-    let firmware_disk = if request.uefi { firmware::new_disk(state) } else { None };
+    let firmware_disk = if request.uefi { firmware::new_disk() } else { None };
     let for_tpm = if request.extras.tpm { TPM_AREA_BYTES } else { 0 };
     let firmware_disk = firmware_disk.map(|disk| DiskConfig { size_bytes: disk.size_bytes + for_tpm, ..disk });
-    let has_variables = request.firmware_image.is_some() && knows_disks_with_data(state);
+    let has_variables = request.firmware_image.is_some();
     Ok(VmConfig {
         vcpus: request.vcpus,
         memory_mib: request.memory_mib,
@@ -101,7 +98,7 @@ pub async fn config(
                 None => NicModel::Virtio,
             },
             driver_cd: request.driver_cd.as_ref().map(|cd| library_file(member, cd)).transpose()?,
-            has_bridge: state.features_at(unix_ms_now()) >= FeatureLevel::HOT_PLUG,
+            has_bridge: true,
             has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
             has_timers: request.windows && state.features_at(unix_ms_now()) >= FeatureLevel::EXTRA_DEVICES,
             extras: request.extras.into(),
@@ -116,7 +113,7 @@ pub fn copied(state: &PoolState, of: &VmConfig) -> Result<VmConfig, ApiError> {
     for disk in config.disks.iter_mut().chain(&mut config.firmware_disk) {
         // The copies lie in the default folder, and the guest has all of them from the beginning.
         (disk.id, disk.storages, disk.presence) = (DiskId(Uuid::new_v4()), BTreeMap::new(), Presence::Now);
-        disk.begins_with_data = knows_disks_with_data(state);
+        disk.begins_with_data = true;
     }
     // The other VM may still have waited for its next start to get one.
     config.devices.has_bridge |= config.disks.iter().any(|disk| disk.bus == Bus::Bridge);
@@ -132,11 +129,6 @@ pub fn copied(state: &PoolState, of: &VmConfig) -> Result<VmConfig, ApiError> {
         taken.insert(nic.mac);
     }
     Ok(config)
-}
-
-/// Whether the pool state can say that a disk begins with data.
-fn knows_disks_with_data(state: &PoolState) -> bool {
-    state.features_at(unix_ms_now()) >= FeatureLevel::IMPORTED_DISKS
 }
 
 async fn disk(call: &Call, home: &PoolMember, place: usize, spec: &DiskSpec) -> Result<DiskConfig, ApiError> {

@@ -7,7 +7,6 @@ use ev_api::history::{HistoryPart, HistoryView};
 use ev_api::vm::{CreatedVm, DesiredChange, DesiredState, DiskView, Done, VmCreate, VmView};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
-use ev_core::features::FeatureLevel;
 use ev_core::ids::{Generation, HostId, VmId};
 use ev_core::pool::{Command, JobKind, NewVm, Outcome, PoolState};
 use ev_core::reserve::Newcomer;
@@ -17,7 +16,6 @@ use uuid::Uuid;
 use super::{firmware, labels, new_disks, new_vm};
 use crate::between_hosts::ShowStatus;
 use crate::errors::refuse;
-use crate::host::clock::unix_ms_now;
 use crate::ops::disks::own_disks::{self, Outdated};
 use crate::ops::protection::{placement, reserve};
 use crate::ops::transfer::images;
@@ -120,15 +118,8 @@ pub async fn create(call: &Call, request: VmCreate) -> Result<CreatedVm, ApiErro
 
 /// Adds a new VM to the pool state. Returns the number of the job that starts it.
 async fn commit(call: &Call, new: NewVm) -> Result<Option<u64>, ApiError> {
-    if call.state().features_at(unix_ms_now()) >= FeatureLevel::WHOLE_VMS {
-        let outcome = call.propose(Command::VmCreateWhole { vm: Box::new(new) }).await?;
-        return Ok(if let Outcome::Job(number) = outcome { Some(number) } else { None });
-    }
-    // A member of an earlier release does not know that command. It does not know labels either, so `labels::check` has
-    // refused them.
-    let NewVm { id, name, config, host, labels: _, starts } = new;
-    call.propose(Command::VmCreate { id, name, config: Box::new(config), host }).await?;
-    if starts { jobs::begin(call, id, JobKind::Start, None).await } else { Ok(None) }
+    let outcome = call.propose(Command::VmCreateWhole { vm: Box::new(new) }).await?;
+    Ok(if let Outcome::Job(number) = outcome { Some(number) } else { None })
 }
 
 pub async fn delete(call: &Call, vm: &str, outdated: Outdated) -> Result<Done, ApiError> {
@@ -172,7 +163,7 @@ pub async fn desire(call: &Call, vm: &str, change: DesiredChange) -> Result<Done
 ///
 /// # Errors
 /// Its disks are not made.
-pub async fn start(call: &Call, id: VmId, job: Option<u64>) -> Result<(), ApiError> {
+pub async fn start(call: &Call, id: VmId, job: u64) -> Result<(), ApiError> {
     new_disks::wait(&call.member, id).await?;
     firmware::ensure(call, id).await;
     jobs::step(call, job, Some(Command::VmDesire { id, desired: Desired::Running })).await

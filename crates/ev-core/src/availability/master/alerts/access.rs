@@ -11,7 +11,7 @@ const TOKEN_ENDS_MS: u64 = 7 * DAY_MS;
 const LONG_TOKEN_MS: u64 = 20 * DAY_MS;
 
 pub(super) fn add_tokens(state: &PoolState, wanted: &mut Wanted) {
-    if state.features_at(wanted.unix_ms) < FeatureLevel::TOKEN_RIGHTS {
+    if state.features_at(wanted.unix_ms) < FeatureLevel::FLOOR {
         // A token with an end can't be made yet.
         return;
     }
