@@ -1,17 +1,20 @@
 //! Starts a QEMU process: detached, unprivileged, with exactly the descriptors that it is to have.
 //! One of the files that may hold unsafe code: what runs between fork and exec can't be had otherwise.
 
-use std::ffi::OsString;
+use std::ffi::{CString, OsString};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 
 use rustix::io::FdFlags;
 use rustix::process::{Resource, Rlimit};
 
+use crate::jail::Jail;
 use crate::user::User;
 
 /// What to start.
@@ -21,8 +24,9 @@ pub(crate) struct ChildSpec {
     pub environment: Vec<(&'static str, OsString)>,
     /// Whom to become; `None`: stay who we are.
     pub user: Option<User>,
-    /// Working directory, open: the user need not be able to walk to it.
-    pub directory: Option<OwnedFd>,
+    pub jail: Option<Arc<Jail>>,
+    /// Working directory. Root enters it, so the user need not be able to walk to it.
+    pub directory: Option<PathBuf>,
     /// Inherited with the numbers that they have here.
     pub inherited: Vec<OwnedFd>,
     pub pid_file: Option<PidFile>,
@@ -52,6 +56,7 @@ pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
         arguments,
         environment,
         user,
+        jail,
         directory,
         inherited,
         pid_file,
@@ -63,6 +68,7 @@ pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
     let mut command = Command::new(program);
     let input = input.map_or_else(Stdio::null, Stdio::from);
     command.args(arguments).envs(environment).stdin(input).stdout(output.try_clone()?).stderr(output);
+    let directory = directory.map(|path| CString::new(path.into_os_string().into_vec())).transpose()?;
     let prepare = move || {
         rustix::process::setsid()?;
         if let Some(control_group) = &control_group {
@@ -74,8 +80,11 @@ pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
             keep(&pid_file.lock)?;
         }
         inherited.iter().try_for_each(keep)?;
+        if let Some(jail) = &jail {
+            jail.enter()?;
+        }
         if let Some(directory) = &directory {
-            rustix::process::fchdir(directory)?;
+            rustix::process::chdir(directory.as_c_str())?;
         }
         if let Some(user) = &user {
             if let Some(max) = user.threads_max {
@@ -95,7 +104,7 @@ pub(crate) fn spawn(spec: ChildSpec) -> io::Result<u32> {
     };
     // SAFETY: `prepare` runs in the child between fork and exec, where only async-signal-safe calls are allowed: it
     // makes system calls by rustix (linux_raw: no libc, no lock, no allocation) on memory that was filled before the
-    // fork. There is no safe way to set groups, session and working directory by descriptor.
+    // fork. There is no safe way to set groups, session and namespaces.
     unsafe {
         command.pre_exec(prepare);
     }
@@ -142,6 +151,7 @@ mod tests {
             arguments: vec!["-c".into(), script.into()],
             environment: Vec::new(),
             user: Some(user),
+            jail: None,
             directory: None,
             inherited: Vec::new(),
             pid_file: None,

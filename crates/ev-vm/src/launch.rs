@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ev_types::vm::{DISKS_MAX, Firmware, NICS_MAX, variables_part};
@@ -17,6 +18,7 @@ use crate::child::{ChildSpec, PidFile, spawn};
 use crate::control_group;
 use crate::firmware::Ovmf;
 use crate::guest::StartError;
+use crate::jail::{Jail, real_program};
 use crate::qemu::{Qemu, Version};
 use crate::ram::prepare::{OtherBlocks, prepare};
 use crate::spec::{
@@ -112,6 +114,7 @@ pub(crate) fn launch(
     user.threads_max = user.threads_max.map(|max| max + u64::from(spec.vcpus));
     let lock = lock_pid_file(&spec.paths)?;
     let directory = prepare_folder(spec, &user)?;
+    let jail = Jail::for_guest(qemu, spec).map(Arc::new);
     let mut inherited = Vec::new();
     let mut files = open_files(spec, &user, &mut inherited)?;
     files.taps = crate::offloads::prepare(spec, &mut inherited);
@@ -132,16 +135,23 @@ pub(crate) fn launch(
     let output = OpenOptions::new().append(true).create(true).mode(0o600).open(&log);
     let output = output.map_err(file_error("could not open", &log))?;
     if spec.extras.tpm {
-        let confined = Confined { user: user.clone(), directory: &directory, group: control_group(spec), log: &output };
+        let confined = Confined {
+            user: user.clone(),
+            jail: jail.clone(),
+            directory: &directory,
+            group: control_group(spec),
+            log: &output,
+        };
         let control = tpm::start(spec, confined).map_err(StartError::Tpm)?;
         files.tpm = Some(control.as_raw_fd());
         inherited.push(control);
     }
     let child = ChildSpec {
-        program: qemu.program.clone(),
+        program: real_program(&qemu.program),
         arguments: command_line(qemu, accelerator, spec, &files),
         environment,
         user: Some(user),
+        jail,
         directory: Some(directory),
         inherited,
         pid_file: Some(lock),
@@ -176,7 +186,7 @@ fn control_group(spec: &GuestSpec) -> Option<OwnedFd> {
 }
 
 /// QEMU's own folder, empty, and links to the sockets that QEMU will make in it. Only QEMU's group can enter the run folder around it.
-fn prepare_folder(spec: &GuestSpec, user: &User) -> Result<OwnedFd, StartError> {
+fn prepare_folder(spec: &GuestSpec, user: &User) -> Result<PathBuf, StartError> {
     let run_dir = &spec.paths.run_dir;
     let folder = spec.paths.qemu_dir();
     match DirBuilder::new().mode(0o700).create(&folder) {
@@ -213,7 +223,7 @@ fn prepare_folder(spec: &GuestSpec, user: &User) -> Result<OwnedFd, StartError> 
         };
         relink().map_err(file_error("could not make the link", &link))?;
     }
-    File::open(&folder).map(OwnedFd::from).map_err(file_error("could not open", &folder))
+    Ok(folder)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

@@ -13,6 +13,7 @@ pub mod extents;
 pub mod firmware;
 pub mod guest;
 mod hot_plug;
+mod jail;
 mod launch;
 pub mod log;
 mod offer;

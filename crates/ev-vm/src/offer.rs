@@ -42,6 +42,7 @@ impl Qemu {
             arguments: self.offer_arguments(accelerator, &theirs),
             environment: self.environment(),
             user: Some(User::find(user)?),
+            jail: None,
             directory: None,
             inherited: vec![OwnedFd::from(theirs)],
             pid_file: None,

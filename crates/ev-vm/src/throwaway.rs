@@ -9,6 +9,7 @@ use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::fchown;
 use std::os::unix::net::UnixListener;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ev_net::PrivateNetwork;
@@ -19,6 +20,7 @@ use uuid::Uuid;
 
 use crate::agent::Agent;
 use crate::child::{ChildSpec, spawn};
+use crate::jail::Jail;
 use crate::user::User;
 use crate::{Accelerator, Guest, GuestSpec, Process, Qemu, QmpError, RunState, StartState};
 
@@ -98,9 +100,11 @@ async fn run(
     processes: &mut Vec<Process>,
     is_enough: &dyn Fn(&Seen) -> bool,
 ) -> io::Result<Seen> {
+    // QEMU could reach the files that another process of its user sees.
+    let jail = Jail::for_guest(qemu, spec).map(Arc::new);
     let firmware = spec.firmware_disk.iter().map(|_| FIRMWARE_DISK_PLACE);
     for place in spec.disks.iter().map(|disk| disk.place).chain(firmware) {
-        let served = serve_disk(spec, place);
+        let served = serve_disk(spec, place, jail.clone());
         processes
             .push(served.map_err(|error| io::Error::other(format!("qemu-storage-daemon, disk {place}: {error}")))?);
     }
@@ -149,7 +153,7 @@ fn end_of(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Serves a file over NBD as QEMU's user, so that QEMU and the TPM find their disks as in a real VM.
-fn serve_disk(spec: &GuestSpec, place: usize) -> io::Result<Process> {
+fn serve_disk(spec: &GuestSpec, place: usize, jail: Option<Arc<Jail>>) -> io::Result<Process> {
     let user = User::find(&spec.user).map_err(io::Error::other)?;
     let disk = File::open(spec.paths.state_dir.join(format!("disk-{place}.raw")))?;
     fchown(&disk, Some(user.uid.as_raw()), None)?;
@@ -167,6 +171,7 @@ fn serve_disk(spec: &GuestSpec, place: usize) -> io::Result<Process> {
         arguments: arguments.into_iter().map(Into::into).collect(),
         environment: Vec::new(),
         user: Some(user),
+        jail,
         directory: None,
         inherited: vec![disk.into(), socket.into()],
         pid_file: None,

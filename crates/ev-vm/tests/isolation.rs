@@ -90,3 +90,34 @@ async fn a_disk_is_served_to_a_qemu_of_the_user_from_before_an_upgrade_and_then_
     let _new = Ending(Guest::start(qemu, &tcg(), &spec).await.unwrap());
     assert_eq!(group(), ONE);
 }
+
+#[tokio::test]
+async fn a_process_with_the_identity_and_namespaces_of_qemu_sees_no_network_and_no_file_of_the_host() {
+    let (folders, vms) = (Folders::new(), tempfile::tempdir().unwrap());
+    fs::set_permissions(vms.path(), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::write(vms.path().join("notes"), "for all users").unwrap();
+    let (guest, paths, _disk) = start(&folders, vms.path(), "one", 70_012).await;
+    let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let pid = guest.pid().to_string();
+    let is_possible = |namespaces: &[&str], command: &str| {
+        let identity = ["--target", &pid, "--wd", "--setuid", "70012", "--setgid", "70012"];
+        let output = Command::new("nsenter").args(namespaces).args(identity).args(["bash", "-c", command]).output();
+        output.unwrap().status.success()
+    };
+    let own_ipc = fs::read_link("/proc/self/ns/ipc").unwrap();
+    for command in [
+        format!(": </dev/tcp/127.0.0.1/{}", server.local_addr().unwrap().port()),
+        format!("cat {}/notes", vms.path().display()),
+        "cat /etc/passwd".to_owned(),
+        "cat ../../../../../../etc/passwd".to_owned(),
+        "ls /sys/class || ls /var/lib".to_owned(),
+        format!("cat /proc/{0}/cmdline || cat /proc/own/{0}/cmdline", std::process::id()),
+        "cat /proc/cmdline".to_owned(),
+        format!("[ $(readlink /proc/self/ns/ipc) = '{}' ]", own_ipc.display()),
+        "cd /dev/shm && touch $$ && rm $$".to_owned(),
+    ] {
+        assert!(is_possible(&[], &command), "the user alone can do this: {command}");
+        assert!(!is_possible(&["--mount", "--net", "--ipc"], &command), "{command}");
+    }
+    assert!(is_possible(&["--mount", "--net", "--ipc"], "touch new") && paths.qemu_dir().join("new").exists());
+}

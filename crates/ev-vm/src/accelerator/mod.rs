@@ -194,6 +194,7 @@ impl Qemu {
             arguments: trial_arguments(self, accelerator, &kernel),
             environment: self.environment(),
             user: Some(user),
+            jail: None,
             directory: None,
             inherited: vec![kernel],
             pid_file: None,

@@ -96,6 +96,7 @@ fn start(parent: &Path, number: u32, part: &str, limits: &[(&str, u64)]) -> (Pat
         arguments: ["--exact", NAME, "--nocapture"].map(Into::into).into(),
         environment: vec![(PART, part.into())],
         user: Some(user),
+        jail: None,
         directory: None,
         inherited: Vec::new(),
         pid_file: None,

@@ -79,6 +79,8 @@ fn save(store: &Mutex<Store>) -> io::Result<()> {
 /// `place`: where the state is stored, and whether the TPM begins with what is there.
 pub fn run(place: Option<(Area, bool)>) -> io::Result<()> {
     rustix::thread::set_name(c"ev-tpm")?;
+    // QEMU has the same user, and could otherwise leave its filter of system calls through this process.
+    rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
     let qemu = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let folder = new_folder()?;
     let (watched, removed) = (qemu.try_clone()?, folder.clone());
@@ -142,6 +144,7 @@ fn start_swtpm(folder: &Path) -> io::Result<UnixStream> {
         arguments: ["socket", "--tpm2", "--tpmstate", &state, "--ctrl", &control].map(Into::into).into(),
         environment: Vec::new(),
         user: None,
+        jail: None,
         directory: None,
         inherited: vec![theirs.into()],
         pid_file: None,

@@ -7,7 +7,7 @@
 //!                          the end of the firmware disk, over NBD
 //! ```
 //! The keeper is a process of its own, so that the Availability Manager can be replaced. It runs as QEMU's user, in QEMU's
-//! control group, and ends with QEMU. At Level 3, QEMU has the TPM's whole state in each checkpoint.
+//! control group and jail, and ends with QEMU. At Level 3, QEMU has the TPM's whole state in each checkpoint.
 
 mod disk;
 mod keeper;
@@ -19,11 +19,13 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use ev_types::vm::variables_part;
 use rustix::process::{Pid, WaitOptions, waitpid};
 
 use crate::child::{ChildSpec, spawn};
+use crate::jail::Jail;
 use crate::spec::{GuestPaths, GuestSpec, StartState, from_qemu_dir};
 use crate::user::User;
 
@@ -38,7 +40,8 @@ const FROM_CHECKPOINT: &str = "from-checkpoint";
 /// What the keeper shares with QEMU.
 pub(crate) struct Confined<'a> {
     pub user: User,
-    pub directory: &'a OwnedFd,
+    pub jail: Option<Arc<Jail>>,
+    pub directory: &'a Path,
     pub group: Option<OwnedFd>,
     pub log: &'a File,
 }
@@ -66,7 +69,8 @@ pub(crate) fn start(spec: &GuestSpec, confined: Confined<'_>) -> io::Result<Owne
         arguments,
         environment: Vec::new(),
         user: Some(confined.user),
-        directory: Some(confined.directory.try_clone()?),
+        jail: confined.jail,
+        directory: Some(confined.directory.to_owned()),
         inherited: Vec::new(),
         pid_file: None,
         control_group: confined.group,
