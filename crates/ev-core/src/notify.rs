@@ -8,13 +8,14 @@
 //! For each receiver, a [`Schedule`] decides when a message leaves, and a [`Progress`] decides which events are in the
 //! message.
 
+mod all_clear;
 mod progress;
 
 use std::time::Duration;
 
 pub use progress::{Progress, noted_message};
 
-use crate::pool::{AlertKind, Event, EventKind, Severity, Target, Way};
+use crate::pool::{AlertKind, Event, EventKind, PoolState, Severity, Target, Way};
 use crate::time::Instant;
 
 /// Events that happen within this time after the first event are in the same message.
@@ -58,6 +59,13 @@ pub fn concerns(event: &Event, to: &Target) -> bool {
         Some(EventKind::DrillReported { .. }) => to.least < crate::pool::Severity::Error,
         _ => event.severity >= to.least,
     }
+}
+
+/// As [`concerns`], but also for the good news that ends a warning which this receiver got.
+#[must_use]
+pub fn is_news_for(state: &PoolState, event: &Event, to: &Target) -> bool {
+    let takes_events = !to.is_pager() && !matches!(to.way, Way::WatchUrl(_));
+    concerns(event, to) || (takes_events && all_clear::ended_by(state, event).is_some_and(|ended| ended >= to.least))
 }
 
 /// Whether all hosts of a pool are silent, as a quorum server hears them.

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 ///   snapshots that are fetched again or taken without freezing, proxies, offloads of NICs, disks that grow,
 ///   further devices, moves that keep both replicas good, the change of a machine type, alerts of drives, and upgrades of the pool.
 /// - 10 (2026-12): listings of backup targets as jobs, jobs that can be cancelled, restores over lost disks, the protection of backups
-///   against a stolen token, drives that are known under any path, takeovers of guests that have not shut down, and last hosts without a lease.
+///   against a stolen token, drives that are known under any path, takeovers of guests that have not shut down, last hosts without a lease,
+///   events that name their job, alerts of clocks, and filters of addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -72,6 +73,12 @@ impl FeatureLevel {
     pub const PROTECTED_SHUTDOWNS: Self = Self(10);
     /// The last host of a VM needs no lease. No command needs this level.
     pub const LAST_HOSTS: Self = Self(10);
+    /// Events that a job causes are information. No command needs this level.
+    pub const PLANNED_EVENTS: Self = Self(10);
+    /// A wrong clock is an alert. No command needs this level.
+    pub const CLOCK_ALERTS: Self = Self(10);
+    /// A network drops frames with forged addresses.
+    pub const ADDRESS_FILTERS: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use super::concerns;
+use super::is_news_for;
 use crate::pool::{Command, Event, PoolState, Receiver};
 
 /// What one host knows of the messages to one receiver. The pool state learns later that a message has arrived.
@@ -30,7 +30,7 @@ impl Progress {
     pub fn news(&mut self, state: &PoolState, receiver: &Receiver) -> Vec<Arc<Event>> {
         let known = receiver.told.max(self.arrived).max(self.looked);
         let new = state.events.iter().rev().take_while(|event| event.number > known);
-        let mut news: Vec<_> = new.filter(|event| concerns(event, &receiver.to)).cloned().collect();
+        let mut news: Vec<_> = new.filter(|event| is_news_for(state, event, &receiver.to)).cloned().collect();
         news.reverse();
         // The pool no longer keeps the events of the noted message, or they no longer concern the receiver. So nothing
         // of that message is left to send.
@@ -70,7 +70,7 @@ impl Progress {
 pub fn noted_message(state: &PoolState, receiver: &Receiver) -> Vec<Arc<Event>> {
     let Some(newest) = receiver.sending else { return Vec::new() };
     let noted = state.events.iter().filter(|event| event.number > receiver.told && event.number <= newest);
-    noted.filter(|event| concerns(event, &receiver.to)).cloned().collect()
+    noted.filter(|event| is_news_for(state, event, &receiver.to)).cloned().collect()
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ impl PoolState {
         let features = self.features_at(unix_ms);
         let first_event = self.next_event;
         let note = self.note_before(&command);
-        let causes = self.causes_at(unix_ms);
+        let (causes, planned) = (self.causes_at(unix_ms), self.planned_by(&command));
         // A log from before the floor must give the same state when a new member applies it.
         let tie = self.tie_before(unix_ms, &causes, &command).filter(|_| features >= FeatureLevel::FLOOR);
         match self.check_features(command.needs(), unix_ms).and_then(|()| self.try_apply(unix_ms, by.as_ref(), command))
@@ -28,6 +28,9 @@ impl PoolState {
             Ok(outcome) => {
                 if let Some(note) = note {
                     self.add_event(unix_ms, note.object, note.kind);
+                }
+                if let Some(job) = planned {
+                    self.mark_planned(first_event, &job);
                 }
                 self.sign_events(first_event, by.as_ref());
                 self.causes = causes;

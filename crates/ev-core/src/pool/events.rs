@@ -16,6 +16,8 @@ pub(super) mod event_kind;
 
 pub(super) mod guard_alerts;
 
+mod planned;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};

@@ -416,7 +416,7 @@ impl PoolState {
         Ok(self.keep_job(Job { vm, is_begun, ..Job::new(unix_ms, by, kind, object) }))
     }
 
-    fn number_of_next_job(&self) -> u64 {
+    pub(super) fn number_of_next_job(&self) -> u64 {
         self.next_job.max(1)
     }
 
@@ -441,7 +441,8 @@ impl PoolState {
         });
         job.end = Some(end);
         if let Some((unix_ms, object, kind)) = failure {
-            self.add_event(unix_ms, object, kind);
+            let severity = self.severity_of_failure(&self.jobs[&number]);
+            self.add_told(unix_ms, severity, object, kind.to_string(), Some(kind));
         }
         Outcome::Done
     }

@@ -164,3 +164,54 @@ fn a_pool_with_members_of_earlier_releases_keeps_no_causes() {
     state.must(clear(&DOWN));
     assert!(state.causes.is_empty() && state.events.iter().all(|event| event.cause.is_none()));
 }
+
+#[test]
+fn a_switch_is_information_that_names_its_job_and_a_takeover_is_a_warning() {
+    let newest = |state: &PoolState| state.events.back().map(|event| (event.severity, event.text.clone())).unwrap();
+    let (mut planned, mut failed) = (upgraded(memory_held()), upgraded(memory_held()));
+    let begin = Some(Box::new(crate::moves::switch(&planned, planned.vm(1), H2)));
+    planned.must(Command::Job { vm: vm_id(1), kind: JobKind::Switch { host: H2 }, begin });
+    planned.must(planned.change(1, AuthorityChange::HandOver { host: H2 }));
+    failed.must(failed.change(1, AuthorityChange::Continue { host: H2 }));
+    let (severity, text) = newest(&planned);
+    assert!(severity == Severity::Info && text.ends_with("as planned by job 1 (switch to its other host)"), "{text}");
+    assert_eq!(newest(&failed).0, Severity::Warning);
+}
+
+#[test]
+fn a_receiver_gets_the_end_of_a_loss_only_if_it_got_the_loss() {
+    let way = Way::Webhook(Webhook { url: "https://example.org".to_owned(), authority: None, proxy: None });
+    let to = Target { way, secret: None, least: Severity::Warning };
+    for is_planned in [false, true] {
+        let mut state = upgraded(memory_held());
+        if is_planned {
+            let change = DeviceWork::GrowDisk { disk: disk_id(1, 0), number: 0, size_bytes: 1 << 40 };
+            state.must(Command::Job { vm: vm_id(1), kind: JobKind::ChangeDevice { change }, begin: None });
+        }
+        let first = state.next_event;
+        for change in
+            [AuthorityChange::StandbyLost { host: H2 }, in_sync(1, H2), AuthorityChange::MemoryHeld { host: H2 }]
+        {
+            state.must(state.change(1, change));
+        }
+        let new = state.events.iter().filter(|event| event.number >= first);
+        let sent: Vec<bool> = new.map(|event| crate::notify::is_news_for(&state, event, &to)).collect();
+        assert_eq!(sent, [!is_planned; 3]);
+    }
+}
+
+#[test]
+fn a_failed_job_warns_everybody_unless_a_person_has_begun_it_and_no_data_is_at_risk() {
+    let severity = |by: Author, kind: JobKind| {
+        let mut state = upgraded(protected());
+        let number = state.keep_job(Job::new(0, Some(&by), kind, "vm1".to_owned()));
+        let Outcome::Job(number) = number else { panic!("{number:?}") };
+        state.end_job(number, JobEnd { unix_ms: 1, is_done: false, text: "no".to_owned(), replaced_by: None });
+        state.events.back().unwrap().severity
+    };
+    let backup = || JobKind::Backup { target: "nas".to_owned(), schedule: None, no_freeze: false };
+    let anna = || Author::User("anna".to_owned());
+    assert_eq!(severity(anna(), JobKind::Move { to: H2 }), Severity::Info);
+    assert_eq!(severity(Author::Pool, JobKind::Move { to: H2 }), Severity::Warning);
+    assert_eq!(severity(anna(), backup()), Severity::Warning);
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ev_api::receiver::{MailSecurity, ReceiverSet, ReceiverTested, ReceiverView, Way};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
-use ev_core::notify::concerns;
+use ev_core::notify::is_news_for;
 use ev_core::pool::{self, Command, PoolState, Receiver, Sealed, Target};
 use ev_notify::{Message, check};
 
@@ -32,7 +32,7 @@ pub fn list(call: &Call) -> Result<Vec<ReceiverView>, ApiError> {
 
 fn waiting(state: &PoolState, receiver: &Receiver) -> usize {
     let new = state.events.iter().rev().take_while(|event| event.number > receiver.told);
-    new.filter(|event| concerns(event, &receiver.to)).count()
+    new.filter(|event| is_news_for(state, event, &receiver.to)).count()
 }
 
 pub async fn set(call: &Call, name: String, request: ReceiverSet) -> Result<Done, ApiError> {
