@@ -6,8 +6,15 @@ use std::sync::Arc;
 use ev_api::event::timestamp;
 use ev_core::pool::{Event, EventKind, Severity};
 
+/// Whether an entry says what to do. A message that begins with the present state has said that there.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Advice {
+    Given,
+    LeftOut,
+}
+
 /// The entries, in the order in which their causes began.
-pub fn entries(events: &[Arc<Event>]) -> String {
+pub fn entries(events: &[Arc<Event>], advice: Advice) -> String {
     let mut causes: Vec<Vec<&Event>> = Vec::new();
     for event in events {
         let event: &Event = event;
@@ -17,15 +24,16 @@ pub fn entries(events: &[Arc<Event>]) -> String {
             None => causes.push(vec![event]),
         }
     }
-    causes.into_iter().map(entry).collect()
+    causes.into_iter().map(|events| entry(events, advice)).collect()
 }
 
 /// Writes one entry. `events` have the same cause, and there is at least one.
-fn entry(mut events: Vec<&Event>) -> String {
+fn entry(mut events: Vec<&Event>, advice: Advice) -> String {
     let worst = events.iter().position(|event| event.severity == Severity::Error);
     let head = events.remove(worst.unwrap_or(0));
-    let mut given: Vec<String> = advice(head).into_iter().collect();
-    let to_do: String = given.iter().map(|advice| format!("To do: {advice}\n")).collect();
+    let first_cure = std::iter::once(head).chain(events.iter().copied()).find_map(cure);
+    let to_do =
+        first_cure.filter(|_| advice == Advice::Given).map_or_else(String::new, |cure| format!("To do: {cure}\n"));
     let time = timestamp(head.unix_ms);
     let mut text = format!("{}  {}\n{}\n{to_do}", time.strftime("%Y-%m-%d %H:%M:%S UTC"), head.object, head.text);
     if !events.is_empty() {
@@ -34,16 +42,11 @@ fn entry(mut events: Vec<&Event>) -> String {
     for event in events {
         let time = timestamp(event.unix_ms);
         text += &format!("{}  {}: {}\n", time.strftime("%H:%M:%S"), event.object, event.text);
-        // The advice is often the same for many VMs. It is written only once.
-        if let Some(advice) = advice(event).filter(|advice| !given.contains(advice)) {
-            text += &format!("To do: {advice}\n");
-            given.push(advice);
-        }
     }
     text + "\n"
 }
 
-fn advice(event: &Event) -> Option<String> {
+fn cure(event: &Event) -> Option<String> {
     match &event.kind {
         Some(EventKind::AlertBegan { alert }) => Some(alert.action(&event.object)),
         _ => None,
@@ -65,25 +68,28 @@ mod tests {
     }
 
     #[test]
-    fn a_message_about_a_dead_host_names_its_consequences_together_and_each_advice_once() {
+    fn a_message_about_a_dead_host_names_its_consequences_together_and_has_one_advice() {
         let without_redundancy = |number, object| {
             let alert = AlertKind::NoRedundancy { vm: VmId(Uuid::nil()), hosts: vec!["beta".to_owned()], runs: true };
             event(number, Some(1), object, EventKind::AlertBegan { alert })
         };
         let continued = EventKind::VmContinued { host: "alpha".to_owned(), from: "beta".to_owned() };
-        let text = entries(&[
-            event(1, Some(1), "db01", continued),
-            event(2, Some(1), "beta", EventKind::AlertBegan { alert: AlertKind::HostDown { host: MemberId(2) } }),
-            event(3, None, "web01", EventKind::VmEnded { clean: false }),
-            without_redundancy(4, "db01"),
-            without_redundancy(5, "db02"),
-        ]);
+        let text = entries(
+            &[
+                event(1, Some(1), "db01", continued),
+                event(2, Some(1), "beta", EventKind::AlertBegan { alert: AlertKind::HostDown { host: MemberId(2) } }),
+                event(3, None, "web01", EventKind::VmEnded { clean: false }),
+                without_redundancy(4, "db01"),
+                without_redundancy(5, "db02"),
+            ],
+            Advice::Given,
+        );
         let paragraphs: Vec<&str> = text.trim_end().split("\n\n").collect();
         let [host, consequences, other] = paragraphs[..] else { panic!("{text}") };
         assert!(host.starts_with("2025-12-17 19:33:22 UTC  beta\nthe host is down"), "{host}");
         assert!(consequences.starts_with("With the same cause:\n19:33:21  db01: continues from its memory"), "{text}");
         assert!(consequences.contains("  db02: the VM runs without redundancy"), "{consequences}");
-        assert_eq!(consequences.matches("To do: ").count(), 1, "{consequences}");
+        assert!(host.ends_with("To do: check beta's power and cables") && !consequences.contains("To do"), "{text}");
         assert_eq!(other, "2025-12-17 19:33:23 UTC  web01\nended without a clean shutdown");
     }
 }

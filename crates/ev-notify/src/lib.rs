@@ -9,6 +9,7 @@ mod journal;
 mod mail;
 mod message;
 mod oauth;
+mod present;
 mod snmp;
 mod watch_url;
 mod webhook;
@@ -20,6 +21,7 @@ use ev_core::pool::Way;
 pub use ev_snmp::Engine;
 pub use journal::{is_journal_wanted, write_audit_to_journal, write_to_journal};
 pub use message::Message;
+pub use present::Guest;
 pub use watch_url::check as check_watch_url;
 pub use webhook::check as check_webhook;
 

@@ -1,12 +1,13 @@
-//! What a person reads: a subject that says the worst at once, then each event with its advice.
+//! What a person reads: a subject that says the worst at once, the present state with its advice, and then each event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ev_core::pool::{AlertKind, Author, Event, EventKind, Severity};
+use ev_core::pool::{AlertKind, Author, Event, EventKind, PoolState, Severity};
 use uuid::Uuid;
 
-use crate::entries::entries;
+use crate::entries::{Advice, entries};
+use crate::present::{Guest, Present};
 
 /// Longest subject, in characters.
 const SUBJECT_MAX: usize = 150;
@@ -39,25 +40,30 @@ impl Message {
     #[must_use]
     pub fn of(pool: &str, events: Vec<Arc<Event>>) -> Self {
         let worst = events.iter().rev().max_by_key(|event| event.severity);
-        let more = events.len().saturating_sub(1);
-        let head = worst.map_or_else(String::new, |event| match &event.kind {
-            Some(EventKind::AlertBegan { alert }) => alert.title(&event.object),
-            _ => format!("{}: {}", event.object, event.text),
-        });
-        let tail = if more == 0 { String::new() } else { format!(" (and {more} more)") };
-        let room = SUBJECT_MAX.saturating_sub(pool.len() + tail.len());
-        let head = if head.chars().count() > room { head.chars().take(room).chain(['…']).collect() } else { head };
-        let mut text: String = entries(&events[..events.len().min(EVENTS_MAX)]);
-        if let Some(left_out) = events.len().checked_sub(EVENTS_MAX).filter(|count| *count > 0) {
-            text += &format!("{left_out} more events: see ev event-list.\n\n");
-        }
+        let head = worst.map_or_else(String::new, |event| headline(event));
+        let (subject, text) = (subject(pool, &head, events.len()), history(&events, Advice::Given));
+        Self::with_words(pool, events, subject, &text)
+    }
+
+    /// The same, but it begins with the present state. An alert that is over by now has no advice, and is not the subject.
+    #[must_use]
+    pub fn of_present(pool: &str, events: Vec<Arc<Event>>, state: &PoolState, guests: &[Guest]) -> Self {
+        let present = Present::of(state, guests, &events);
+        let topics = topics(&events, &present, state);
+        let worst = topics.iter().rev().max_by_key(|(severity, _)| *severity);
+        let subject = subject(pool, worst.map_or(&present.vms, |(_, head)| head), topics.len());
+        let text = format!("{}What has happened:\n\n{}", present.text(), history(&events, Advice::LeftOut));
+        Self::with_words(pool, events, subject, &text)
+    }
+
+    fn with_words(pool: &str, events: Vec<Arc<Event>>, subject: String, text: &str) -> Self {
         let is_silence = events
             .iter()
             .any(|event| matches!(&event.kind, Some(EventKind::AlertBegan { alert: AlertKind::HostsSilent })));
         Self {
             id: id_of(pool, &events),
             pool: pool.to_owned(),
-            subject: format!("[{pool}] {head}{tail}"),
+            subject,
             text: format!("{text}{}\n", if is_silence { SILENT } else { "ev alert-list shows what is wrong now." }),
             events,
             authors: BTreeMap::new(),
@@ -103,6 +109,55 @@ impl Message {
             is_summary: false,
         }
     }
+}
+
+fn headline(event: &Event) -> String {
+    match &event.kind {
+        Some(EventKind::AlertBegan { alert }) => alert.title(&event.object),
+        _ => format!("{}: {}", event.object, event.text),
+    }
+}
+
+/// What a subject can name: each cause that stands, and the worst event of each other cause. Of equally bad ones, the first counts.
+fn topics(events: &[Arc<Event>], present: &Present, state: &PoolState) -> Vec<(Severity, String)> {
+    let standing = present.causes.iter().filter(|cause| cause.is_news);
+    let mut topics: Vec<_> = standing.map(|cause| (cause.severity, cause.title.clone())).collect();
+    let stands = |event: &Event| matches!(&event.kind, Some(EventKind::AlertBegan { alert }) if state.alerts.contains_key(&alert.key()));
+    let named: Vec<u64> = events.iter().filter(|event| stands(event)).filter_map(|event| event.cause).collect();
+    let mut others: BTreeMap<u64, (Severity, String)> = BTreeMap::new();
+    for event in events {
+        let is_named = event.cause.is_some_and(|cause| named.contains(&cause));
+        let topic = match &event.kind {
+            Some(EventKind::AlertBegan { .. }) => continue,
+            Some(EventKind::AlertOver { alert }) if state.alerts.contains_key(&alert.key()) => continue,
+            Some(EventKind::AlertOver { alert }) if !is_named || alert.severity() == Severity::Error => {
+                (alert.severity(), format!("over: {}", alert.title(&event.object)))
+            }
+            _ if is_named => continue,
+            _ => (event.severity, headline(event)),
+        };
+        let worst = others.entry(event.cause.unwrap_or(event.number)).or_insert_with(|| topic.clone());
+        if topic.0 > worst.0 {
+            *worst = topic;
+        }
+    }
+    topics.extend(others.into_values());
+    topics
+}
+
+fn subject(pool: &str, head: &str, topics: usize) -> String {
+    let tail = if topics > 1 { format!(" (and {} more)", topics - 1) } else { String::new() };
+    let room = SUBJECT_MAX.saturating_sub(pool.len() + tail.len());
+    let cut = if head.chars().count() > room { "…" } else { "" };
+    format!("[{pool}] {}{cut}{tail}", head.chars().take(room).collect::<String>())
+}
+
+fn history(events: &[Arc<Event>], advice: Advice) -> String {
+    let mut text = entries(&events[..events.len().min(EVENTS_MAX)], advice);
+    if events.len() > EVENTS_MAX {
+        text += &format!("{} more events: see ev event-list.\n\n", events.len() - EVENTS_MAX);
+    }
+    text
 }
 
 /// The same each time that these events are sent.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use ev_core::notify::{Progress, Retry, Schedule, noted_message};
 use ev_core::pool::{Command, PoolState, Target, Way};
-use ev_notify::{Delivered, Message, PATIENCE};
+use ev_notify::{Delivered, Guest, Message, PATIENCE};
 use tokio::task::JoinSet;
 
 use crate::app::App;
 use crate::host::clock;
+use crate::ops::view;
 use crate::pool::member::Member;
 use crate::pool::receivers::tell;
 
@@ -78,7 +79,13 @@ async fn next_message(member: &Member, name: &str, begin: Command) -> Option<Mes
     if events.is_empty() {
         return None;
     }
-    Some(Message::of(&member.pool_name, events).with_authors(|author| state.author_name(author)))
+    let guests = state.vms.values().map(|vm| view::vm_view(&state, vm, &member.live.reports_of(vm.id)).into());
+    let mut guests: Vec<Guest> = guests.collect();
+    guests.sort_by(|one, other| one.name.cmp(&other.name));
+    Some(
+        Message::of_present(&member.pool_name, events, &state, &guests)
+            .with_authors(|author| state.author_name(author)),
+    )
 }
 
 /// Sends a message. If its last attempt is refused, a summary takes its place.

@@ -1,0 +1,132 @@
+//! Says how the pool is when a message leaves, in the console's words. Events alone say only how it was.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use ev_api::vm::{DesiredState, Health, PowerState, VmView};
+use ev_core::pool::{Causes, Event, EventKind, PoolState, Severity};
+
+/// More VMs are counted instead of named.
+const NAMES_MAX: usize = 3;
+/// More causes are counted.
+const CAUSES_MAX: usize = 10;
+
+/// What the sentence about a VM needs.
+#[derive(Debug, Clone)]
+pub struct Guest {
+    pub name: String,
+    pub is_wanted: bool,
+    pub is_starting: bool,
+    pub health: Health,
+}
+
+impl From<VmView> for Guest {
+    fn from(vm: VmView) -> Self {
+        let is_wanted = !matches!(vm.desired, DesiredState::Shutdown | DesiredState::ForceOff);
+        Self { name: vm.name, is_wanted, is_starting: vm.power == PowerState::Starting, health: vm.health }
+    }
+}
+
+/// An alert that is no consequence of another one.
+#[derive(Debug, Clone)]
+pub(crate) struct Cause {
+    pub title: String,
+    pub severity: Severity,
+    /// The message has an event of this alert, or of one of its consequences.
+    pub is_news: bool,
+    /// With its advice.
+    text: String,
+}
+
+/// The causes that a message is about, all critical ones, and the state of the VMs.
+#[derive(Debug, Clone)]
+pub(crate) struct Present {
+    /// The worst one is first.
+    pub causes: Vec<Cause>,
+    pub vms: String,
+}
+
+impl Present {
+    pub fn of(state: &PoolState, guests: &[Guest], events: &[Arc<Event>]) -> Self {
+        let known = Causes::of(state, &state.alerts);
+        let began = events.iter().filter_map(|event| match &event.kind {
+            Some(EventKind::AlertBegan { alert }) => Some((alert.key(), alert)),
+            _ => None,
+        });
+        let standing = began.filter(|(key, _)| state.alerts.contains_key(key));
+        let news: Vec<String> =
+            standing.map(|(key, kind)| known.cause_of(&key, kind).map_or(key, str::to_owned)).collect();
+        let causes = state.alerts.iter().filter_map(|(key, alert)| {
+            let (story, is_news) = (known.story(key, alert), news.contains(key));
+            let has_title = story.message.starts_with(&story.title);
+            let what = if has_title { story.message } else { format!("{}: {}", story.title, story.message) };
+            let text = format!("{what}\nTo do: {}\n\n", story.action);
+            let is_shown = story.consequence_of.is_none() && (is_news || alert.severity == Severity::Error);
+            is_shown.then_some(Cause { title: story.title, severity: alert.severity, is_news, text })
+        });
+        let mut causes: Vec<Cause> = causes.collect();
+        causes.sort_by_key(|cause| Reverse((cause.severity, cause.is_news)));
+        Self { causes, vms: sentence(guests) }
+    }
+
+    pub fn text(&self) -> String {
+        let mut text: String = self.causes.iter().take(CAUSES_MAX).map(|cause| cause.text.as_str()).collect();
+        if self.causes.len() > CAUSES_MAX {
+            text += &format!("There are {} more alerts.\n\n", self.causes.len() - CAUSES_MAX);
+        }
+        format!("Now: {text}{}\n\n", self.vms)
+    }
+}
+
+fn sentence(guests: &[Guest]) -> String {
+    let wanted: Vec<&Guest> = guests.iter().filter(|guest| guest.is_wanted).collect();
+    let say = |fits: fn(&Guest) -> bool, [one, many]: [&str; 2]| {
+        let names: Vec<&str> = wanted.iter().filter(|guest| fits(guest)).map(|guest| guest.name.as_str()).collect();
+        match names[..] {
+            [] => None,
+            [name] => Some(format!("{name} {one}.")),
+            [ref first @ .., last] if names.len() <= NAMES_MAX => {
+                Some(format!("{} and {last} {many}.", first.join(", ")))
+            }
+            _ => Some(format!("{} VMs {many}.", names.len())),
+        }
+    };
+    let down = say(|guest| guest.health == Health::Down, ["does not run", "do not run"]);
+    let starting = say(|guest| guest.health != Health::Down && guest.is_starting, ["is starting", "are starting"]);
+    let weak = say(
+        |guest| guest.health == Health::Degraded && !guest.is_starting,
+        ["is less protected than promised", "are less protected than promised"],
+    );
+    let (all_run, promise) = match wanted[..] {
+        [] if guests.is_empty() => return "This pool has no VMs yet.".to_owned(),
+        [] => return "No VM is meant to run.".to_owned(),
+        [one] => (format!("{} runs.", one.name), "It is as protected as its level promises."),
+        _ => (format!("All {} VMs run.", wanted.len()), "Each is as protected as its level promises."),
+    };
+    if down.is_none() && starting.is_none() {
+        return format!("{all_run} {}", weak.as_deref().unwrap_or(promise));
+    }
+    [down, starting, weak].into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sentence_promises_protection_only_if_each_vm_has_it() {
+        let say = |healths: &[Health]| {
+            let guest = |(health, name): (&Health, char)| Guest {
+                name: name.to_string(),
+                is_wanted: true,
+                is_starting: false,
+                health: *health,
+            };
+            sentence(&healths.iter().zip('a'..).map(guest).collect::<Vec<_>>())
+        };
+        assert_eq!(say(&[Health::Good; 2]), "All 2 VMs run. Each is as protected as its level promises.");
+        assert_eq!(say(&[Health::Degraded]), "a runs. a is less protected than promised.");
+        assert_eq!(say(&[Health::Down, Health::Good, Health::Down]), "a and c do not run.");
+        assert_eq!(say(&[Health::Down; 4]), "4 VMs do not run.");
+    }
+}
