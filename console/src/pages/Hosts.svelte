@@ -23,7 +23,7 @@
     if (host.state === "online") return "";
     if (host.state === "unknown") return "The pool master does not know yet how it is.";
     const since = store.alerts.find((alert) => alert.kind === "host-down" && alert.object === host.name)?.since;
-    return `It is silent on all networks${since ? ` since ${when(since, store.time)}. Its figures are from that time` : ""}.`;
+    return `It is silent on all networks${since ? ` since ${when(since, store.time)}${host.memory_mib ? ". Its figures are from that time" : ""}` : ""}.`;
   }
   const networks = $derived(hearing(store.hosts));
   /** The panel of a host has as much in it as several rows of a table. */
@@ -40,7 +40,7 @@
 </script>
 
 <header><h1>Hosts</h1><a class="button" href={to("settings", "machines")}>Add or remove</a></header>
-{#if store.pool?.members.every((member) => member.reachable)}<p class="quiet">The pool survives {store.pool.survives}.</p>{/if}
+{#if store.pool?.members.every((member) => member.reachable) && !store.hosts.some(isOut)}<p class="quiet">The pool survives {store.pool.survives}.</p>{/if}
 <div class="hosts">
   {#each store.hosts.slice(0, drawn.rows) as host (host.id)}
     {@const drives = drivesInShort(host.drives)}
@@ -49,15 +49,17 @@
       <h2><Mark kind={isOut(host) ? "off" : MARKS[host.state]} size={18} /> {host.name}</h2>
       <p class="quiet">{host.master ? "Pool master. " : ""}{state(host)} {host.votes ? "" : "It has no vote."}</p>
       {#each host.troubles as trouble (trouble)}<Warning text={trouble} />{/each}
+      {#if host.memory_mib}
       <div class="meter" role="img" aria-label="{mib(used(host))} of {mib(host.memory_mib)} are used by VMs; {mib(coming(host))} more if another host dies">
         <i style:width="{(100 * used(host)) / host.memory_mib}%"></i><i class="coming" style:width="{(100 * coming(host)) / host.memory_mib}%"></i>
       </div>
       <small>{mib(used(host))} of {mib(host.memory_mib)} of memory used by VMs, {mib(coming(host))} more if the other hosts die</small>
+      {:else}<small>Its memory is unknown.</small>{/if}
       <h3>{count(vms.length, "VM")} here</h3>
       <p class="names">{#each vms as vm (vm.uuid)}<a href={to("vms", vm.name)}>{vm.name}</a> {:else}<span class="quiet">none</span>{/each}</p>
       <dl>
         <dt>Address</dt><dd><code>{host.api_address}</code></dd>
-        <dt>Processor</dt><dd>{host.cpu}, {host.cpus} threads</dd>
+        <dt>Processor</dt><dd>{host.cpu}{host.cpus ? `, ${count(host.cpus, "thread")}` : ""}</dd>
         <dt>Drives</dt><dd><Mark kind={HEALTH_MARKS[drives.health]} size={14} /> {drives.text}</dd>
         <dt>QEMU</dt><dd>{host.qemu_version}, {host.accelerator}</dd>
       </dl>

@@ -6,7 +6,7 @@
   import { api, ask } from "../api/client";
   import type { UpgradePlan } from "../api/types";
   import { said } from "../live/said";
-  import { count } from "../words/amounts";
+  import { count, list } from "../words/amounts";
   import { WAYS } from "../words/maintenance";
   import Dialog from "./Dialog.svelte";
   import Mark from "./Mark.svelte";
@@ -51,7 +51,13 @@
         </details>
       {/if}
     {:else}
-      <p>{plan.job ? "An upgrade is under way." : "All hosts are up to date."}</p>
+      <p>
+        {plan.job
+          ? "An upgrade is under way."
+          : plan.unknown?.length
+            ? `It is unknown whether there are updates for ${list(plan.unknown)}.`
+            : "All hosts are up to date."}
+      </p>
     {/each}
     {#if plan.hosts.length}<p>
         A host reboots if its packages need that. While it restarts, protected VMs depend on their other host alone.

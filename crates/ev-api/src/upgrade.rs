@@ -34,6 +34,9 @@ pub struct UpgradePlan {
     /// Why the upgrade can't begin. Each obstacle says what to do.
     pub obstacles: Vec<String>,
     pub notes: Vec<String>,
+    /// The hosts that could not look for all updates. A note says why.
+    #[serde(default)]
+    pub unknown: Vec<String>,
     /// An earlier upgrade has stopped, and this one completes it.
     pub continues: bool,
     /// The job of an upgrade that is under way. The other fields are empty then.

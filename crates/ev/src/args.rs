@@ -44,7 +44,7 @@ pub use setup::SetupArgs;
 pub use snapshots::SnapshotCommand;
 pub use storages::StorageCommand;
 pub use support::SupportCommand;
-pub use values::api_address;
+pub use values::{NewSize, api_address};
 pub use vms::{BootArgs, Hardware, PowerArgs, VmCreateArgs, VmImportArgs, VmMoveArgs, VmSetArgs};
 
 /// Keeps virtual machines running when a disk, a network path or a whole host fails.

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ev_api::event::EventView;
 use ev_lab::DiskKind;
-use ev_tests::{Api, Pool, Server, TestLab, eventually};
+use ev_tests::{Api, Pool, Server, System, TestLab, eventually};
 use serde_json::Value;
 
 pub const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
@@ -54,6 +54,47 @@ fn each_receiver_hears_of_a_dead_host_within_ten_seconds() {
         println!("{name}: {:.1} s after the death", died.elapsed().as_secs_f64());
         assert!(died.elapsed() < ev_pace::deadline(Duration::from_secs(10)), "{name} came late");
     }
+}
+
+#[test]
+fn a_mail_begins_with_the_present_has_one_advice_and_is_silent_about_a_switch() {
+    let lab = TestLab::up(2, 1);
+    let system = System::start_tiny(&lab);
+    system.protected("h1");
+    let (pool, server) = (&system.pool, Server::start(&lab, "smtp_server.py", "plain", 2525, &[]));
+    pool.ok(
+        "h1",
+        &["notify-add", "mail", "anna@example.org", "--smtp", &Server::at(&lab, 2525), "--security", "plain"],
+    );
+    let mail_with = |text: &str| {
+        eventually(text, Duration::from_secs(180), || {
+            let mails = server.messages();
+            let whole = |mail: &String| mail.replace("=\r\n", "").replace("=\n", "");
+            mails.iter().map(whole).find(|mail| mail.contains(text)).ok_or_else(|| mails.concat())
+        })
+    };
+    pool.ok("h1", &["vm-switch", system.vm]);
+    system.protected_on("h2");
+    pool.ok("h1", &["disk-grow", system.vm, "0", "--size", "+16M"]);
+    assert_eq!(system.pool.vm("h1", system.vm).disks[0].size_bytes, (256 + 16) << 20);
+    system.protected_on("h2");
+    let events = pool.ok("h1", &["event-list"]);
+    assert!(events.contains("as planned by job"), "{events}");
+
+    lab.kill("h2").expect("it runs");
+    let alarm = mail_with("Now: h2 is down. tiny runs on h1, without redundancy");
+    println!("{alarm}");
+    assert!(alarm.contains("Subject: [office] h2 is down") && alarm.matches("To do").count() == 1, "{alarm}");
+    lab.start("h2").expect("it is off");
+    println!("{}", mail_with("Subject: [office] over: h2 is down"));
+    println!("{}", mail_with("It is as protected as its level promises"));
+    let all = server.messages().concat();
+    assert!(!all.contains("as planned") && !all.contains("taken over from h1"), "{all}");
+
+    pool.ok("h1", &["vm-force-off", system.vm, "--wait"]);
+    pool.ok("h1", &["vm-snapshot", system.vm, "--name", "cut", "--wait"]);
+    let snapshots = pool.ok("h1", &["snapshot-list", system.vm, "--output", "json"]);
+    assert!(snapshots.contains("power was cut"), "{snapshots}");
 }
 
 const CHANGES: u32 = 9_000;

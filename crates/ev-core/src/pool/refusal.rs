@@ -139,7 +139,8 @@ pub enum Refusal {
     #[error("no such member: ev host-list shows them")]
     NoSuchMember,
     #[error(
-        "{host} still holds replicas of {vms}: unprotect (ev vm-unprotect) or delete (ev vm-delete) those VMs first"
+        "{host} still holds replicas of {vms}. Unprotect each VM that has another host (ev vm-unprotect). Move each other one \
+         (ev vm-move), or end and delete it (ev vm-force-off, ev vm-delete)"
     )]
     HostInUse { host: String, vms: String },
     #[error(
@@ -262,10 +263,16 @@ pub enum Refusal {
     #[error("disk {index} has {size_bytes} bytes, which is not a multiple of 512: round it up")]
     DiskSize { index: usize, size_bytes: u64 },
     #[error(
-        "disk {index} has {} already, and a disk can't shrink: give a larger size, or add a smaller disk (ev disk-add)",
+        "disk {index} has {} already, and a disk can't shrink to {asked_bytes} bytes: give a larger size with its unit, such as 80G \
+         or +10G, or add a smaller disk (ev disk-add)",
         crate::size::DiskSize(*size_bytes)
     )]
-    DiskShrinks { index: usize, size_bytes: u64 },
+    DiskShrinks {
+        index: usize,
+        size_bytes: u64,
+        #[serde(default)]
+        asked_bytes: u64,
+    },
     #[error("disk {index} can grow to {} at most: add another disk (ev disk-add)", crate::size::DiskSize(*max_bytes))]
     DiskTooLarge { index: usize, max_bytes: u64 },
     #[error("disk {0} lies on your own file or device, and can't grow: add another disk (ev disk-add)")]

@@ -64,6 +64,8 @@ pub struct Offer {
     pub oldest_release: Option<String>,
     /// An earlier installation was interrupted.
     pub is_unfinished: bool,
+    /// The host could not look for all updates.
+    pub is_incomplete: bool,
     pub warnings: Vec<String>,
 }
 

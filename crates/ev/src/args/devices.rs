@@ -45,9 +45,9 @@ shrink again."
         vm: String,
         /// As `ev disk-show` shows it
         disk: usize,
-        /// Its whole new size (K, M, G, T; binary)
-        #[arg(long, value_parser = size)]
-        size: u64,
+        /// Its whole new size, or the growth, such as +10G (K, M, G, T; binary)
+        #[arg(long, value_parser = super::values::new_size)]
+        size: super::values::NewSize,
     },
     /// Remove a disk from a VM, also while it runs; its files are kept for a day
     #[command(

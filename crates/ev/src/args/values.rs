@@ -62,7 +62,22 @@ pub fn size(text: &str) -> Result<u64, String> {
     bytes(text, 0).ok_or_else(|| format!("{text:?} is not a size: give a number with K, M, G or T, such as 20G"))
 }
 
-/// The same in MiB, which is also what a plain number means.
+/// The size that a disk will have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NewSize {
+    Whole(u64),
+    More(u64),
+}
+
+/// A size, or with `+` a growth.
+pub fn new_size(text: &str) -> Result<NewSize, String> {
+    match text.trim().strip_prefix('+') {
+        Some(more) => size(more).map(NewSize::More),
+        None => size(text).map(NewSize::Whole),
+    }
+}
+
+/// A size in MiB, which is also what a plain number means.
 pub fn memory_mib(text: &str) -> Result<u32, String> {
     let mib = text.trim().parse().ok().or_else(|| bytes(text, 20)?.div_ceil(1 << 20).try_into().ok());
     mib.ok_or_else(|| format!("{text:?} is not a size of memory: give a number with M, G or T, such as 4G"))

@@ -2,12 +2,14 @@
 
 use ev_api::client::Client;
 use ev_api::hardware::{DeviceChoice, DiskAdd, DiskGrow, NicAdd};
-use ev_api::routes::{AddDisk, AddNic, ForceRemoveDisk, GrowDisk, PurgeDisk, RemoveDisk, RemoveNic, RestoreDisk};
+use ev_api::routes::{
+    AddDisk, AddNic, ForceRemoveDisk, GrowDisk, PurgeDisk, RemoveDisk, RemoveNic, RestoreDisk, ShowVm,
+};
 
 use super::confirm::confirm;
 use super::job::follow;
 use super::running::TO_THE_END;
-use crate::args::{DeviceCommand, Format, When};
+use crate::args::{DeviceCommand, Format, NewSize, When};
 use crate::exit::Failure;
 
 pub async fn run(client: &Client, format: Format, command: DeviceCommand) -> Result<(), Failure> {
@@ -18,7 +20,15 @@ pub async fn run(client: &Client, format: Format, command: DeviceCommand) -> Res
             client.ask(AddDisk { vm, disk: DiskAdd { size_bytes, places, at_next_start } }).await?
         }
         DeviceCommand::DiskGrow { vm, disk, size } => {
-            client.ask(GrowDisk { vm, growth: DiskGrow { number: disk, size_bytes: size } }).await?
+            let size_bytes = match size {
+                NewSize::Whole(bytes) => bytes,
+                NewSize::More(bytes) => {
+                    let disks = client.ask(ShowVm { vm: vm.clone() }).await?.disks;
+                    // The pool names a disk that does not exist.
+                    disks.iter().find(|one| one.index == disk).map_or(0, |one| one.size_bytes).saturating_add(bytes)
+                }
+            };
+            client.ask(GrowDisk { vm, growth: DiskGrow { number: disk, size_bytes } }).await?
         }
         DeviceCommand::DiskRemove { vm, disk, when, force: true, yes } => {
             confirm(yes, &vm, &format!("Remove disk {disk} from {vm}?{}", super::vm::OWN_DISKS_MAY_LACK))?;

@@ -74,10 +74,15 @@ fn has_work(plan: &UpgradePlan) -> bool {
 
 fn describe(plan: &UpgradePlan) -> String {
     let mut parts: Vec<String> = plan.hosts.iter().zip(1..).map(|(host, place)| describe_host(host, place)).collect();
+    let nothing_to_do = if plan.unknown.is_empty() {
+        "All hosts are up to date.".to_owned()
+    } else {
+        format!("It is unknown whether there are updates for {}.", plan.unknown.join(" and "))
+    };
     let summary = match (plan.job, plan.hosts.is_empty(), plan.continues) {
         (Some(_), ..) => "An upgrade is under way.",
-        (None, true, false) => "All hosts are up to date.",
-        (None, true, true) => "All hosts are up to date. The VMs return to the hosts that they had before the upgrade.",
+        (None, true, false) => &nothing_to_do,
+        (None, true, true) => &format!("{nothing_to_do} The VMs return to the hosts that they had before the upgrade."),
         (None, false, _) => {
             "A host reboots if its packages need that. While it restarts, protected VMs depend on their other host alone.\n\
              At the end, the VMs return to their hosts."

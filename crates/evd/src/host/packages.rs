@@ -44,7 +44,7 @@ async fn is_working() -> anyhow::Result<bool> {
 pub async fn offer(update: bool) -> anyhow::Result<Offer> {
     let Some(script) = script() else {
         let warning = "Evenkeel was not installed from its package, so no package is upgraded".to_owned();
-        return Ok(Offer { warnings: vec![warning], ..Offer::default() });
+        return Ok(Offer { warnings: vec![warning], is_incomplete: true, ..Offer::default() });
     };
     ensure!(!is_working().await?, "it still works for an earlier upgrade (journalctl -fu {UNIT})");
     Ok(parse(&output(Command::new(script).arg("list").args(update.then_some("update"))).await?))
@@ -70,9 +70,11 @@ fn parse(listing: &str) -> Offer {
                 offer.is_unfinished = true;
                 offer.warnings.push("an earlier installation is not finished. The upgrade finishes it".to_owned());
             }
-            ["Stale"] => offer.warnings.push(
-                "apt could not fetch all lists, so updates may be missing. See why, there: apt update".to_owned(),
-            ),
+            ["Stale"] => {
+                offer.is_incomplete = true;
+                let warning = "apt could not fetch all lists, so updates may be missing. See why, there: apt update";
+                offer.warnings.push(warning.to_owned());
+            }
             _ => {}
         }
     }
@@ -122,6 +124,7 @@ mod tests {
             found,
             [("gone", Some("1.0"), None), ("evenkeel", Some("0.2.0"), Some("0.3.0")), ("fresh", None, Some("1:2~b1"))]
         );
+        assert!(!offer.is_incomplete && parse("Stale\n").is_incomplete);
         assert!(offer.is_unfinished && offer.oldest_release.as_deref() == Some("0.2"));
     }
 }

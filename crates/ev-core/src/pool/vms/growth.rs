@@ -15,7 +15,7 @@ const GROWN_BYTES_MAX: u64 = 64 << 40;
 pub fn check_growth(disk: &DiskConfig, size_bytes: u64) -> Result<(), Refusal> {
     let index = disk.place;
     if size_bytes < disk.size_bytes {
-        Err(Refusal::DiskShrinks { index, size_bytes: disk.size_bytes })
+        Err(Refusal::DiskShrinks { index, size_bytes: disk.size_bytes, asked_bytes: size_bytes })
     } else if size_bytes > GROWN_BYTES_MAX {
         Err(Refusal::DiskTooLarge { index, max_bytes: GROWN_BYTES_MAX })
     } else if !size_bytes.is_multiple_of(SECTOR_BYTES) {
@@ -66,7 +66,10 @@ mod tests {
         assert!(matches!(protected().must_refuse(grow_to(1 << 40)), Refusal::NeedsUpgrade { .. }));
         let mut state = upgraded(protected());
         state.must(grow_to(1 << 40));
-        assert_eq!(state.must_refuse(grow_to(1 << 39)), Refusal::DiskShrinks { index: 0, size_bytes: 1 << 40 });
+        assert_eq!(
+            state.must_refuse(grow_to(1 << 39)),
+            Refusal::DiskShrinks { index: 0, size_bytes: 1 << 40, asked_bytes: 1 << 39 }
+        );
         assert!(matches!(state.must_refuse(grow_to((1 << 40) + 1)), Refusal::DiskSize { .. }));
         assert!(matches!(state.must_refuse(grow_to(GROWN_BYTES_MAX + 512)), Refusal::DiskTooLarge { .. }));
     }

@@ -104,6 +104,11 @@ async fn look(call: &Call, how: UpgradeBegin, update: bool) -> Result<(UpgradePl
         hosts: turns.iter().map(view).collect(),
         obstacles,
         notes,
+        unknown: hosts
+            .iter()
+            .filter(|(_, (_, offer))| offer.is_incomplete)
+            .map(|(host, _)| state.member_name(*host))
+            .collect(),
         continues: state.upgrade.is_some(),
         job: None,
     };
@@ -125,7 +130,7 @@ pub async fn begin(call: &Call, how: UpgradeBegin) -> Result<Done, ApiError> {
         ));
     }
     let Some(change) = change else {
-        let note = if plan.job.is_some() { "an upgrade is under way already" } else { "all hosts are up to date" };
+        let note = if plan.job.is_some() { "an upgrade is under way already" } else { "no host knows of an update" };
         return Ok(Done { notes: vec![note.to_owned()], job: plan.job });
     };
     let outcome = call.propose(Command::Upgrade { change }).await?;

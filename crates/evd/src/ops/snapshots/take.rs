@@ -7,7 +7,7 @@ use ev_core::features::FeatureLevel;
 use ev_core::ids::{HostId, SnapshotId, VmId};
 use ev_core::pool::{Command, PoolState, SnapshotChange, SnapshotPurpose, SnapshotStanding};
 use ev_core::snapshots::{Lack, Obstacle, Plan, Wanted, plan};
-use ev_core::vm::Vm;
+use ev_core::vm::{Desired, Vm};
 use futures::future::join_all;
 use uuid::Uuid;
 
@@ -213,6 +213,9 @@ async fn ask(
     let (unix_ms, not_quiesced) = if plan.is_out_of_date {
         let why = "the replica was out of date, and shows the state at this time".to_owned();
         (last_write_unix_ms.unwrap_or(unix_ms), Some(why))
+    } else if plan.off_at.is_some() && vm.desired == Desired::ForceOff {
+        // The replicas were closed in order, but the guest did not know of its end.
+        (unix_ms, not_quiesced.or(Some("the guest's power was cut".to_owned())))
     } else {
         (unix_ms, not_quiesced)
     };
