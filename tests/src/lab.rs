@@ -247,8 +247,12 @@ impl TestLab {
         nsenter.args(["--mount", "--target", &daemon.pid.to_string()]);
         let cover = tempfile::Builder::new().tempfile_in(&self.dir).expect("the lab's folder can be written");
         std::fs::write(&cover, text.unwrap_or_default()).expect("the lab's folder can be written");
+        let only_root = std::os::unix::fs::PermissionsExt::from_mode(0o700);
+        std::fs::set_permissions(&cover, only_root).expect("the lab's folder can be written");
+        // A program can't start while its file is open for writing.
+        let cover = cover.into_temp_path();
         match text {
-            Some(_) => nsenter.args(["mount", "--bind"]).arg(cover.path()).arg(path),
+            Some(_) => nsenter.args(["mount", "--bind"]).arg(&cover).arg(path),
             None => nsenter.args(["umount", path]),
         };
         assert!(nsenter.status().expect("nsenter is installed").success(), "{nsenter:?}");

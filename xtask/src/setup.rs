@@ -99,7 +99,7 @@ pub fn for_tests() -> Result<()> {
 
 /// Gets the programs that only the slow tests of backups run.
 pub fn for_slow_tests() -> Result<()> {
-    install_missing(&["guestfish"])?;
+    install_missing(&["guestfish", "libfaketime"])?;
     // A test mounts a kernel for guestfish there, and containers lack the folder.
     std::fs::create_dir_all("/lib/modules")?;
     let (servers, s3) = (target().join("backup-servers"), target().join("s3-server"));

@@ -35,6 +35,8 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "host-out-of-memory":
     case "snapshots-lacking":
       return look("hosts", object);
+    case "clock-wrong":
+      return { name: "Look at the hosts", address: pageOf("hosts") };
     case "backup-key-not-stored":
     case "backups-damaged":
     case "backups-not-deleted":

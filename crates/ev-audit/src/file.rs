@@ -5,12 +5,19 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use jiff::{SignedDuration, Timestamp};
+
 use crate::{Deed, Record, hash};
 
 /// A trail has at most this size. The oldest months go first, and the present one is never removed: then nothing more is written.
 pub const BYTES_MAX: u64 = 1 << 30;
 /// Files that are kept.
 pub const MONTHS_MAX: usize = 13;
+
+/// No record is noted later than this after its time.
+const LATE_MAX: SignedDuration = SignedDuration::from_hours(24 * 32);
+/// A clock before December 2026 is wrong itself.
+const EARLIEST_UNIX_S: i64 = 1_796_083_200;
 
 /// The trail's files, oldest first.
 pub(crate) fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
@@ -71,7 +78,8 @@ impl Writer {
     }
 
     pub fn append(&mut self, deed: Deed) -> io::Result<()> {
-        let path = self.folder.join(format!("{}.jsonl", deed.time.strftime("%Y-%m")));
+        let path = self.file_of(deed.time);
+        self.bring_back_from_future(deed.time)?;
         // What is told late belongs behind what was written meanwhile.
         let path = self.newest.take_if(|newest| *newest > path).unwrap_or(path);
         self.newest = Some(path.clone());
@@ -93,6 +101,30 @@ impl Writer {
             return Err(error);
         }
         (self.number, self.hash) = (record.number, hash(&line));
+        Ok(())
+    }
+
+    fn file_of(&self, time: Timestamp) -> PathBuf {
+        self.folder.join(format!("{}.jsonl", time.strftime("%Y-%m")))
+    }
+
+    /// A wrong clock has named files by a later month, and all further records would stay in the last one. They get names that keep their
+    /// order, such as `2026-12_1.jsonl`.
+    fn bring_back_from_future(&mut self, now: Timestamp) -> io::Result<()> {
+        let limit = self.file_of(now.saturating_add(LATE_MAX).unwrap_or(now));
+        if now.as_second() < EARLIEST_UNIX_S || self.newest.as_ref().is_none_or(|newest| *newest <= limit) {
+            return Ok(());
+        }
+        let (sound, future): (Vec<PathBuf>, Vec<PathBuf>) =
+            files(&self.folder)?.into_iter().partition(|path| *path <= limit);
+        let mut last = sound.into_iter().chain([self.file_of(now)]).max().unwrap_or_default();
+        self.sync()?;
+        self.open = None;
+        for path in future {
+            last.set_file_name(format!("{}_1.jsonl", last.file_stem().unwrap_or_default().to_string_lossy()));
+            fs::rename(path, &last)?;
+        }
+        self.newest = Some(last);
         Ok(())
     }
 

@@ -132,3 +132,18 @@ fn a_line_that_is_cut_off_inside_a_letter_does_not_stop_the_trail() {
     fs::write(&path, [fs::read(&path).unwrap(), b"{\"by\":\"\xc3".to_vec()].concat()).unwrap();
     assert_eq!(verify(folder.path(), &[]).unwrap(), 3);
 }
+
+#[test]
+fn records_return_to_the_files_of_their_months_after_a_clock_was_in_the_future() {
+    let folder = tempfile::tempdir().unwrap();
+    let trail = Trail::start(folder.path(), None).unwrap();
+    let months = ["2027-01", "2037-12", "2038-01", "2027-01", "1970-01", "2027-02"];
+    for month in months {
+        trail.note(deed(&format!("{month}-05T10:00Z"), month, false));
+    }
+    let mark = wait(&trail, 6);
+    assert_eq!(verify(folder.path(), &[mark]).unwrap(), 6);
+    let mut names: Vec<_> = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    names.sort();
+    assert_eq!(names, ["2027-01.jsonl", "2027-01_1.jsonl", "2027-01_1_1.jsonl", "2027-02.jsonl"]);
+}

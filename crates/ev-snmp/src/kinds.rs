@@ -179,6 +179,7 @@ kinds! { ALERTS, of_alert(AlertKind):
     188 DriveUnusable "A file or drive that a person has named as a disk can't be used."
     189 ShutdownIgnored "A guest was asked to shut down, and still runs."
     190 HostOutOfMemory "Linux has killed a guest, because memory had run out."
+    191 ClockWrong "The clocks of two hosts differ, or one shows a date in the past."
 }
 
 /// The number of the notification that tells of an event.

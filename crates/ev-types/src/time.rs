@@ -29,3 +29,6 @@ impl Instant {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
 }
+
+/// 1 December 2026, when this program did not exist yet. A clock that shows an earlier time is wrong.
+pub const EARLIEST_UNIX_MS: u64 = 1_796_083_200_000;

@@ -63,6 +63,9 @@ pub struct HostTroubles {
     pub managed_uplink: Option<ManagedUplink>,
     /// The drives that are not known to be good. `None`: the host has no list of its drives.
     pub drives: Option<Vec<DoubtfulDrive>>,
+    /// How far its clock is ahead of the pool master's, which notes this. `None`: the host does not tell its time.
+    #[serde(skip)]
+    pub clock_ahead_ms: Option<i64>,
 }
 
 /// A drive that reports a fault, or whose health could not be read.

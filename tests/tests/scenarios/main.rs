@@ -6,6 +6,7 @@ mod backups;
 mod bad_input;
 mod busy;
 mod causes;
+mod clocks;
 mod console;
 mod database_rounds;
 mod disks;

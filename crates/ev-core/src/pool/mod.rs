@@ -69,7 +69,7 @@ pub use backups::{
 };
 pub use command::{Command, Outcome, Stamped};
 pub use drills::{DRILLS_MAX, DrillChange, DrillProgress, DrillRecord, Drills};
-pub use events::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack, Side};
+pub use events::alert_kind::{AlertKind, ClockGap, LargeSnapshot, Left, MemoryLack, Side};
 pub use events::alert_story::{Causes, Story};
 pub use events::alerts::{ALERTS_MAX, Alert, Severity};
 pub use events::causes::{Cause, SAME_CAUSE_MS};

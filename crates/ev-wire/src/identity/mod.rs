@@ -38,7 +38,7 @@ pub use pinned::client_config_pinned;
 pub use shown::{API_SERVER_NAME, BrowserCertificates, ForBrowsers, OwnShown};
 pub use signed::Signature;
 pub use tls::{Identity, IdentityError, fingerprint_of_pem, peer_of_certificates, server_config_for, server_name};
-pub use web::{WebAuthorityPapers, web_authority, web_certificate};
+pub use web::{AUTHORITY_LASTS, WebAuthorityPapers, web_authority, web_certificate};
 
 /// What a member may do by its certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -22,7 +22,7 @@ use super::{AuthorityError, tls};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// People import the authority's certificate by hand, so it lasts.
-const AUTHORITY_LASTS: Duration = DAY.saturating_mul(3650);
+pub const AUTHORITY_LASTS: Duration = DAY.saturating_mul(3650);
 /// Browsers refuse certificates that last for much longer.
 const CERTIFICATE_LASTS: Duration = DAY.saturating_mul(365);
 /// The clock of a browser can be slow.

@@ -56,6 +56,7 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         uplinks: member.uplinks.reports(),
         reaches_isolation: *member.reaches_isolation.lock().unwrap_or_else(PoisonError::into_inner),
         missing_drives,
+        unix_ms: Some(clock::unix_ms_now()),
         found: member.found().clone(),
     }
 }

@@ -88,6 +88,9 @@ pub struct HostStatus {
     /// says why, and what a person can do.
     #[serde(default)]
     pub missing_drives: BTreeMap<VmId, String>,
+    /// Its time of day when it answered.
+    #[serde(default)]
+    pub unix_ms: Option<u64>,
     /// What its trials have found.
     #[serde(default)]
     pub found: HostTroubles,
@@ -162,7 +165,8 @@ impl Live {
     }
 
     /// Notes a host's status.
-    pub fn host(&self, host: HostId, status: HostStatus) {
+    pub fn host(&self, host: HostId, mut status: HostStatus) {
+        status.found.clock_ahead_ms = status.unix_ms.and_then(|there| there.checked_signed_diff(clock::unix_ms_now()));
         let mut hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner);
         hosts.insert(host, Noted { what: status, at: clock::now() });
     }

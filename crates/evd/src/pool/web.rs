@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{Author, Command, PoolState, WebAuthority, is_dns_name, plain_name};
-use ev_wire::identity::{ForBrowsers, OwnShown, WebAuthorityPapers, read_certificate, web_authority, web_certificate};
+use ev_core::time::EARLIEST_UNIX_MS;
+use ev_wire::identity::{
+    AUTHORITY_LASTS, ForBrowsers, OwnShown, WebAuthorityPapers, read_certificate, web_authority, web_certificate,
+};
 
 use super::create::papers_fault;
 use super::member::Member;
@@ -20,6 +23,9 @@ use crate::host::clock::unix_ms_now;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Before its end, the authority gets another certificate for the same key.
 const RENEWED_BEFORE_MS: u64 = 365 * 24 * 3600 * 1000;
+
+/// An authority that was made more than this time in the future had a wrong clock.
+const EARLY_MAX: Duration = Duration::from_secs(3600);
 
 /// Which key an authority's next certificate is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +44,10 @@ pub fn due(state: &PoolState, unix_ms: u64) -> Option<Key> {
         return Some(Key::New);
     }
     let ends = unix_ms.saturating_add(RENEWED_BEFORE_MS) >= authority.ends_unix_ms;
-    (ends || authority.names != state.api_names()).then_some(Key::Same)
+    let lasts = Duration::from_millis(authority.ends_unix_ms.saturating_sub(unix_ms));
+    let is_of_future = lasts > AUTHORITY_LASTS + EARLY_MAX;
+    let is_clock_sound = unix_ms >= EARLIEST_UNIX_MS && !state.has_wrong_clock();
+    (((ends || is_of_future) && is_clock_sound) || authority.names != state.api_names()).then_some(Key::Same)
 }
 
 /// Gives the pool a web authority for its present names, and waits until this host knows it.
@@ -125,13 +134,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_authority_is_renewed_for_new_keys_new_names_and_its_end_and_never_made_unasked() {
+    fn an_authority_is_renewed_for_new_keys_new_names_and_wrong_dates_and_never_made_unasked() {
         const YEAR_MS: u64 = RENEWED_BEFORE_MS;
         let mut state = PoolState::default();
         assert_eq!(due(&state, 0), None, "a pool of version 0.1");
         let (certificate, key, names) = (String::new(), Sealed(String::new()), BTreeSet::new());
-        state.web.authority = Some(WebAuthority { certificate, key, names, ends_unix_ms: 3 * YEAR_MS, generation: 0 });
-        assert_eq!((due(&state, YEAR_MS), due(&state, 2 * YEAR_MS)), (None, Some(Key::Same)));
+        state.web.authority = Some(WebAuthority { certificate, key, names, ends_unix_ms: 70 * YEAR_MS, generation: 0 });
+        assert_eq!((due(&state, 68 * YEAR_MS), due(&state, 69 * YEAR_MS)), (None, Some(Key::Same)));
+        assert_eq!(
+            (due(&state, 60 * YEAR_MS), due(&state, 59 * YEAR_MS)),
+            (None, Some(Key::Same)),
+            "it was made in year 60"
+        );
+        assert_eq!(due(&state, YEAR_MS), None, "this clock is in the past");
         state.web.names.insert("pool.example.org".to_owned());
         assert_eq!(due(&state, 0), Some(Key::Same));
         state.shared_keys.generation = 1;

@@ -1,6 +1,7 @@
 //! What a person should know, and do: raised when it becomes so, cleared when it is over.
 
 mod access;
+mod clocks;
 mod differences;
 mod isolation;
 mod kept;
@@ -92,6 +93,7 @@ impl Alerts {
         differences::add(view, &mut wanted);
         self.voters.add(view, &mut wanted);
         trials::add(view, &mut wanted);
+        clocks::add(view, &mut wanted);
         for (object, kind) in crate::schedules::alerts(state, wanted.unix_ms) {
             wanted.add(object, kind);
         }

@@ -323,6 +323,28 @@ fn a_host_that_runs_on_two_machines_is_an_alert() {
 }
 
 #[test]
+fn clocks_that_differ_or_are_in_the_past_are_one_alert_until_they_agree() {
+    const NOW_MS: i64 = 1_800_000_000_000;
+    let mut site = Site::new();
+    // The master's own clock is at the beginning of 1970.
+    let mut alerts = |clocks: [Option<i64>; 2]| {
+        for (host, clock_ahead_ms) in [H1, H2].into_iter().zip(clocks) {
+            site.master.host_troubles(host, HostTroubles { clock_ahead_ms, ..HostTroubles::default() });
+        }
+        site.pass(1);
+        site.state.alerts.get("clock-wrong").map(|alert| alert.text.split('.').next().unwrap().to_owned())
+    };
+    let h2_ahead = |ms: i64| [Some(NOW_MS), Some(NOW_MS + ms)];
+    assert_eq!(alerts(h2_ahead(50_000)), None);
+    let days = alerts(h2_ahead(200_000_000));
+    assert_eq!(days.as_deref(), Some("the clock of h1 is more than a day behind the clock of h2"));
+    assert_eq!(alerts([Some(NOW_MS), None]), days, "a clock that is unknown is not right");
+    assert!(alerts(h2_ahead(50_000)).is_some() && alerts(h2_ahead(2_000)).is_none());
+    let past = alerts([Some(0), Some(1)]);
+    assert_eq!(past.as_deref(), Some("the clock of h1 shows a date before this release of Evenkeel"));
+}
+
+#[test]
 fn a_lack_that_takes_the_place_of_another_trouble_waits_for_its_cause_too() {
     let mut site = Site::new();
     site.report(H2, EMULATED);

@@ -49,9 +49,12 @@ pub enum AlertKind {
     #[display("the host's firewall drops the frames of its VMs: {why}")]
     FirewallDropsFrames { host: HostId, why: String, repair: String },
     #[display(
-        "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine still runs"
+        "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine was switched on. The \
+         one that came second starts no VM"
     )]
     HostRunsTwice { host: HostId },
+    #[display("the clock of {behind} {gap}. Dates of events and backups, schedules and certificates can be wrong")]
+    ClockWrong { behind: String, gap: ClockGap },
     #[display("Linux has killed the QEMU of {vm_name}, because memory had run out")]
     HostOutOfMemory { host: HostId, vm_name: String },
     #[display("{manager} configures the uplink {uplink}. Each time, the VMs lose their network for a moment")]
@@ -242,6 +245,16 @@ pub enum AlertKind {
     BlocksReplaced { vm: VmId, disk: DiskId, index: usize, host: HostId, host_name: String, bytes: u64 },
 }
 
+/// Why a clock can't be right.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
+#[serde(rename_all = "kebab-case")]
+pub enum ClockGap {
+    #[display("shows a date before this release of Evenkeel")]
+    BeforeRelease,
+    #[display("is more than {more_than} behind the clock of {host}")]
+    Behind { host: String, more_than: String },
+}
+
 /// What a host had done with a VM that another host has continued as well.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
 #[display("{host} had changed about {} of its disks in {minutes} minutes", DiskSize::of_mib(*mib))]
@@ -348,6 +361,7 @@ impl AlertKind {
             Self::NetworkFaulty { path, .. } => format!("path-faulty/{path}"),
             Self::LinkPortsBlocked { host, .. } => format!("link-ports/{host}"),
             Self::HostOutOfMemory { host, .. } => format!("out-of-memory/{host}"),
+            Self::ClockWrong { .. } => "clock-wrong".to_owned(),
             Self::HostRunsTwice { host } => format!("runs-twice/{host}"),
             Self::FirewallDropsFrames { host, .. } => format!("firewall/{host}"),
             Self::UplinkManaged { host, .. } => format!("uplink-managed/{host}"),

@@ -64,6 +64,7 @@ impl AlertKind {
             Self::DriveUnusable { host_name, .. } => return format!("{object} can't use its drive on {host_name}"),
             Self::HostDown { .. } | Self::HostAwaited { .. } => "is down",
             Self::HostOutOfService { .. } => "is out of service",
+            Self::ClockWrong { .. } => "has a wrong clock",
             Self::HostRunsTwice { .. } => "runs on two machines",
             Self::HostOutOfMemory { .. } => "has run out of memory",
             Self::VoteMissing { .. } => "does not vote",

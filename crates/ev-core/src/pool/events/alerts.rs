@@ -112,6 +112,11 @@ impl PoolState {
         })
     }
 
+    #[must_use]
+    pub fn has_wrong_clock(&self) -> bool {
+        self.alerts_where(|kind| matches!(kind, AlertKind::ClockWrong { .. })).next().is_some()
+    }
+
     /// The VM of this pool in which a quorum server runs.
     #[must_use]
     pub fn vm_of_quorum_server(&self, server: MemberId) -> Option<VmId> {

@@ -18,11 +18,15 @@ pub(super) fn add(view: View<'_>, wanted: &mut Wanted) {
     let is_alive = |host: HostId| view.is_alive(host) && !state.is_at_rest(host);
     alerts_of_paths(view, wanted);
     alerts_of_drives(view, wanted);
+    // The host can look dead, because both machines take its addresses from each other.
+    let is_doubled = |host: &&Member| {
+        view.findings.troubles().iter().any(|(other, found)| is_alive(*other) && found.doubled.contains(&host.id))
+    };
+    for host in state.hosts().filter(is_doubled) {
+        wanted.add(&host.name, AlertKind::HostRunsTwice { host: host.id });
+    }
     for host in state.hosts().filter(|host| is_alive(host.id)) {
         alerts_of_own_trials(view, host, wanted);
-        if view.findings.troubles().iter().any(|(other, found)| is_alive(*other) && found.doubled.contains(&host.id)) {
-            wanted.add(&host.name, AlertKind::HostRunsTwice { host: host.id });
-        }
         let reports = |vm: &Vm, on: HostId, about: About| {
             let report = view.reports.last(vm.id, on).filter(|(at, _)| view.now.since(*at) < REPORT_FRESH);
             report.is_some_and(|(_, report)| report.troubles.iter().any(|trouble| About::of(trouble) == about))
