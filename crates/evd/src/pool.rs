@@ -21,4 +21,5 @@ pub mod reports;
 pub mod seal;
 pub mod secrets;
 mod snapshot_parts;
+pub mod twin;
 pub mod web;

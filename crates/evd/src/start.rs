@@ -181,6 +181,7 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
         port: config.heartbeat_port,
         targets: targets.subscribe(),
         ear: Arc::clone(&member.ear),
+        has_twin: member.looked.twin(),
     });
     let mut running = member.running();
     running.heart = heart;

@@ -30,7 +30,11 @@ fn answering(state: &PoolState) -> BTreeSet<HostId> {
 /// Runs until the task is ended.
 pub async fn follow(member: Arc<Member>, targets: watch::Sender<Targets>) {
     // A host that is heard can be given guests.
-    member.looked.done().await;
+    let mut twin = member.looked.twin();
+    tokio::select! {
+        () = member.looked.done() => {}
+        _ = twin.wait_for(|has_twin| *has_twin) => {}
+    }
     let mut states = member.states();
     loop {
         let state = states.borrow_and_update().clone();

@@ -57,6 +57,8 @@ pub struct Heart {
     /// The other hosts; followed as the pool changes.
     pub targets: watch::Receiver<Targets>,
     pub ear: Arc<Ear>,
+    /// Whether another machine is this host.
+    pub has_twin: watch::Receiver<bool>,
 }
 
 /// Sends and receives on every path until the set is dropped.
@@ -100,8 +102,12 @@ async fn send(heart: &Heart, socket: &UdpSocket, path: Path, beat: &mut Beat) {
             |(host, addresses): (&HostId, &Vec<SocketAddr>)| Some((*host, *addresses.get(usize::from(path))?));
         let targets: Vec<(HostId, SocketAddr)> = heart.targets.borrow().iter().filter_map(on_path).collect();
         for (host, target) in targets {
-            let received = heart.ear.newest(host, path);
-            let heartbeat = Heartbeat { pool: heart.pool, host: heart.host, path, beat: *beat, received };
+            let (beat, received) = if *heart.has_twin.borrow() {
+                (Beat { run: ear::TWIN_RUN, ..*beat }, None)
+            } else {
+                (*beat, heart.ear.newest(host, path))
+            };
+            let heartbeat = Heartbeat { pool: heart.pool, host: heart.host, path, beat, received };
             let datagram = heartbeat.encode(&heart.keys.borrow().own);
             // A network that is down is what heartbeats are there to find out.
             let _ = socket.send_to(&datagram, target).await;

@@ -3,25 +3,38 @@
 
 use tokio::sync::watch;
 
-pub struct Looked(watch::Sender<bool>);
+pub struct Looked {
+    is_done: watch::Sender<bool>,
+    /// Another machine is this host, so the look never happens.
+    has_twin: watch::Sender<bool>,
+}
 
 impl Looked {
     #[must_use]
     pub fn new(is_done: bool) -> Self {
-        Self(watch::Sender::new(is_done))
+        Self { is_done: watch::Sender::new(is_done), has_twin: watch::Sender::new(false) }
     }
 
     #[must_use]
     pub fn is_done(&self) -> bool {
-        *self.0.borrow()
+        *self.is_done.borrow()
     }
 
     pub fn set_done(&self) {
-        self.0.send_replace(true);
+        self.is_done.send_replace(true);
+    }
+
+    pub fn set_twin(&self) {
+        self.has_twin.send_replace(true);
+    }
+
+    #[must_use]
+    pub fn twin(&self) -> watch::Receiver<bool> {
+        self.has_twin.subscribe()
     }
 
     pub async fn done(&self) {
         // The sender is this value's own.
-        let _ = self.0.subscribe().wait_for(|done| *done).await;
+        let _ = self.is_done.subscribe().wait_for(|done| *done).await;
     }
 }

@@ -19,6 +19,7 @@ use ev_wire::storage_mark;
 use crate::app::App;
 use crate::pool::looked::Looked;
 use crate::pool::member::Member;
+use crate::pool::twin;
 
 /// Between two looks, if the pool state does not change.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -52,6 +53,13 @@ pub async fn watch(app: Arc<App>, member: Arc<Member>) {
         let state = states.borrow_and_update().clone();
         // Right after a start the state may be as old as the storage.
         if member.node.is_up_to_date() && state.members.contains_key(&member.host) {
+            if !member.looked.is_done() && twin::runs(&member).await {
+                tracing::error!(
+                    "another machine is this host already, so this one starts no VM: switch the old machine off"
+                );
+                member.looked.set_twin();
+                return std::future::pending().await;
+            }
             // First: a replica on a storage may be opened as soon as the default folder was looked at.
             let wanted = want_of_folders(&app, &member, &state).context("cannot write to the run folder");
             let default = look(&app, &member, &state, &mut marked.default).await;

@@ -31,6 +31,29 @@ const GAP_BEATS_MAX: u64 = 3;
 const RETURNS_MANY: usize = 5;
 const RETURNS_WITHIN: Duration = Duration::from_secs(10);
 
+/// The run of a machine that has found its twin. Its heartbeats only raise the alert: they are older than all others, and no sign of life.
+pub(super) const TWIN_RUN: u64 = 1;
+/// So many heartbeats show whether their sender hears a twin.
+const BEATS_TO_JUDGE: u32 = 5;
+/// One rise can be the last heartbeat before this machine's reboot.
+const RISES_OF_TWIN: u32 = 2;
+
+/// What another host says that it has received in this host's name.
+#[derive(Debug, Default)]
+struct Echo {
+    last: Option<Beat>,
+    count: u32,
+    rises: u32,
+}
+
+impl Echo {
+    fn note(&mut self, received: Option<Beat>) {
+        let rises = |(last, next): (Beat, Beat)| last.run == next.run && next.run != TWIN_RUN && next > last;
+        self.rises = self.rises.saturating_add(self.last.zip(received).is_some_and(rises).into());
+        (self.last, self.count) = (received, self.count.saturating_add(1));
+    }
+}
+
 /// The last two runs of one host's daemon that were heard on a path.
 #[derive(Debug, Default)]
 struct Runs {
@@ -64,6 +87,7 @@ struct Heard {
     gaps: VecDeque<Instant>,
     loses_packets: bool,
     runs: Runs,
+    echo: Echo,
     /// The last sign of life.
     life: Option<(Beat, Instant)>,
     /// The newest heartbeat, be it valid or not. It is repeated to its sender.
@@ -127,6 +151,7 @@ impl Ear {
             let is_newer = |(newest, at): (Beat, Instant)| beat > newest || now.since(at) >= ANSWER_AGE_MAX;
             if heard.newest.is_none_or(is_newer) || answers {
                 heard.newest = Some((beat, now));
+                heard.echo.note(heartbeat.received);
             }
             let is_news = |(last, _): (Beat, Instant)| beat.run != last.run || beat.sequence > last.sequence;
             if is_valid && heard.life.is_none_or(is_news) {
@@ -155,6 +180,15 @@ impl Ear {
             |runs: &Runs| runs.returns.get(RETURNS_MANY - 1).is_some_and(|at| now.since(*at) < RETURNS_WITHIN);
         self.with(|notes| {
             notes.heard.iter().filter(|(_, heard)| is_doubled(&heard.runs)).map(|((host, _), _)| *host).collect()
+        })
+    }
+
+    /// Whether the other hosts hear another machine in this host's name. `None`: too few heartbeats have arrived. Own heartbeats would count too.
+    pub fn hears_twin(&self) -> Option<bool> {
+        self.with(|notes| {
+            let echoes = || notes.heard.values().map(|heard| &heard.echo);
+            let has_twin = echoes().any(|echo| echo.rises >= RISES_OF_TWIN);
+            (has_twin || echoes().any(|echo| echo.count >= BEATS_TO_JUDGE)).then_some(has_twin)
         })
     }
 
@@ -194,6 +228,21 @@ mod tests {
 
     fn life(ear: &Ear) -> Option<u64> {
         ear.last().get(&(OTHER, 0)).map(|at| at.0)
+    }
+
+    #[test]
+    fn only_an_echo_that_keeps_rising_is_a_twin() {
+        let verdict = |echo: fn(u64) -> Beat| {
+            let ear = Ear::default();
+            assert_eq!(ear.hears_twin(), None);
+            for number in 1..=5 {
+                ear.note(&heartbeat(beat(7, number), Some(echo(number))), 0, Instant(number));
+            }
+            ear.hears_twin()
+        };
+        assert_eq!(verdict(|number| beat(9, number)), Some(true));
+        assert_eq!(verdict(|number| beat(9, number.min(2))), Some(false), "this machine before its reboot");
+        assert_eq!(verdict(|number| beat(TWIN_RUN, number)), Some(false), "a twin that has stood back");
     }
 
     #[test]
