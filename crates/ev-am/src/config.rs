@@ -195,6 +195,7 @@ pub mod tests {
             blackout_ms: 300,
             has_kvm: false,
             features: ev_core::features::FeatureLevel::FIRST,
+            filters: std::collections::BTreeMap::new(),
         }
     }
 

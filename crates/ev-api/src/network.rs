@@ -1,7 +1,7 @@
 //! Networks of VMs, and how hosts are connected with them.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,17 @@ pub struct NetworkSettings {
     pub probe: Option<Ipv4Addr>,
 }
 
+/// Which frames of guests a network drops.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NetworkFilter {
+    /// Whether it drops frames with another hardware address than that of the guest's adapter, or with a forged IP address.
+    pub on: bool,
+    /// The IP addresses of VMs, by the VM's name. Such a VM may use no others, and other VMs may not use these. A request changes only the VMs
+    /// that it names.
+    #[serde(default)]
+    pub addresses: BTreeMap<String, Vec<IpAddr>>,
+}
+
 /// A network of VMs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NetworkView {
@@ -47,6 +58,8 @@ pub struct NetworkView {
     pub bridge: String,
     #[serde(default)]
     pub settings: NetworkSettings,
+    #[serde(default)]
+    pub filter: NetworkFilter,
     /// How each host is connected with it.
     #[serde(default)]
     pub hosts: Vec<HostUplinkView>,

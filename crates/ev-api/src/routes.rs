@@ -25,7 +25,7 @@ use crate::library::{ImageHome, ImageUpload, ImageView, LibraryUpload, LibraryVi
 use crate::licence::{Licence, LicenceView};
 use crate::maintenance::{MaintenanceBegin, MaintenanceEnd, MaintenancePlan};
 use crate::measure::{MeasurementBegin, MeasurementView};
-use crate::network::{NetworkAdd, NetworkSettings, NetworkView};
+use crate::network::{NetworkAdd, NetworkFilter, NetworkSettings, NetworkView};
 use crate::other_pool::{OtherPoolSet, OtherPoolView};
 use crate::pool::{
     JoinToken, JoinTokenRequest, JoinedPool, MemberLocation, PoolAlone, PoolCreate, PoolCreated, PoolJoin, PoolLeave,
@@ -89,6 +89,8 @@ crate::routes! { documented
     ShowNetwork: Get "/v1/networks/{network}" [network] -> NetworkView, See, Pool, Master;
     /// Replaces all settings of a network. Refused if VMs that run would lose their connection.
     SetNetwork: Put "/v1/networks/{network}" [network] (settings: NetworkSettings) -> NetworkView, Administer, Pool, Master;
+    /// Switches the filter for forged addresses on or off, and gives VMs their IP addresses. It applies to running VMs at once.
+    FilterNetwork: Put "/v1/networks/{network}/filter" [network] (filter: NetworkFilter) -> Done, Administer, Pool, Master;
     /// Removes a network that no VM uses.
     RemoveNetwork: Delete "/v1/networks/{network}" [network] -> Done, Administer, Pool, Master;
 

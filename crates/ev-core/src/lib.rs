@@ -30,4 +30,6 @@ pub mod upgrade;
 pub mod votes;
 
 pub use ev_engines::{checkpoint, detour, flushes, mirror, pulse};
-pub use ev_types::{authority, features, ids, replica_place, report, size, time, tolerant, troubles, vm};
+pub use ev_types::{
+    address_filter, authority, features, ids, replica_place, report, size, time, tolerant, troubles, vm,
+};

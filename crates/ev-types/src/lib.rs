@@ -4,6 +4,7 @@
 //! one, so that a change of the pool state does not build them again.
 #![forbid(unsafe_code)]
 
+pub mod address_filter;
 pub mod authority;
 pub mod continuation;
 pub mod features;

@@ -71,6 +71,9 @@ pub struct AmConfig {
     /// What all members of the pool understand.
     #[serde(default)]
     pub features: FeatureLevel,
+    /// What the guest may send in each network that has a filter.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub filters: std::collections::BTreeMap<ev_types::ids::NetworkId, ev_types::address_filter::AddressFilter>,
 }
 
 /// How the VMs of a host take turns at sending their memory to their standbys.

@@ -34,7 +34,7 @@ const GROUPS: [(&str, &str); 15] = [
     ),
     ("Schedules", "schedule-list schedule-add schedule-set schedule-remove"),
     ("Drills", "drill drill-list drill-show"),
-    ("Networks", "network-list network-show network-add network-set network-remove"),
+    ("Networks", "network-list network-show network-add network-set network-filter network-remove"),
     (
         "Hosts and maintenance",
         "host-list pool-upgrade host-maintenance host-reboot host-shutdown host-stop host-token host-join \

@@ -16,6 +16,7 @@ mod firmware;
 mod follow;
 mod full_disks;
 mod growth;
+mod guards;
 mod guest_agent;
 mod hand_over;
 mod hanging_disks;

@@ -148,7 +148,8 @@ impl Am {
         let paths = self.guest_paths();
         let gate = Arc::clone(&self.gate);
         let hold = OutputHold::new();
-        let nics = Nics::connect(self.vm(), &paths, Arc::new(move || gate.is_open()), Arc::clone(&hold)).await;
+        let nics =
+            Nics::connect(self.vm(), &paths, Arc::new(move || gate.is_open()), Arc::clone(&hold), &self.filters).await;
         let mut spec = GuestSpec::of_vm(self.vm(), paths, crate::config::qemu_user(&self.config));
         spec.control_group.clone_from(&self.config.control_group);
         if let Err(why) = super::level3::track_memory(&mut spec) {
@@ -210,6 +211,7 @@ impl Am {
             links.avoid(&new.link_avoided);
         }
         self.qemu.has_kvm = new.has_kvm;
+        self.filters.set(&new.filters);
         self.config = new;
         self.follow_features();
         self.set_level3_limits();

@@ -363,7 +363,7 @@ impl Am {
 
     fn new_keeping_nics(&self) -> Nics {
         let gate = Arc::clone(&self.gate);
-        Nics::keeping(&self.guest_paths(), Arc::new(move || gate.is_open()), OutputHold::new())
+        Nics::keeping(&self.guest_paths(), Arc::new(move || gate.is_open()), OutputHold::new(), &self.filters)
     }
 
     /// Frames are kept while the guest could continue here.

@@ -146,6 +146,7 @@ struct Am {
     known: KnownPeers,
     keeper: Keeper,
     gate: Arc<Gate>,
+    filters: crate::nics::Filters,
     /// On a standby that holds the memory: they keep the frames that arrive for the guest.
     keeping_nics: Option<crate::nics::Nics>,
     /// Signs of life for the host's daemon, and the leases that it renews. `None`: this process renews alone.

@@ -171,7 +171,14 @@ mod tests {
         let standby = Waiting::start(spec, mpsc::channel(1).0);
         assert!(!Part::Idle.has_guest());
         let hold = OutputHold::new();
-        let nics = Nics::connect(&config.vm, &guest_paths(&config), Arc::new(|| true), Arc::clone(&hold)).await;
+        let nics = Nics::connect(
+            &config.vm,
+            &guest_paths(&config),
+            Arc::new(|| true),
+            Arc::clone(&hold),
+            &crate::nics::Filters::default(),
+        )
+        .await;
         assert!(Part::Continuing { standby, nics, hold, end_wanted: None }.has_guest());
     }
 }

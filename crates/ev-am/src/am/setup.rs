@@ -132,6 +132,7 @@ impl Am {
             learned: Learned::read(&paths.learned()),
             learned_writer: Writer::default(),
             qemu: Qemu { has_kvm: config.has_kvm, ..Qemu::at(&config.qemu, config.qemu_data_dir.as_deref()) },
+            filters: crate::nics::Filters::new(&config.filters),
             config,
             config_path: config_path.to_owned(),
             paths,
@@ -220,8 +221,14 @@ impl Am {
         let gate = Arc::clone(&self.gate);
         let (hold, origin) = self.hold_of_taken_up();
         self.take_up_note(since);
-        let nics =
-            Nics::connect(self.vm(), &self.guest_paths(), Arc::new(move || gate.is_open()), Arc::clone(&hold)).await;
+        let nics = Nics::connect(
+            self.vm(),
+            &self.guest_paths(),
+            Arc::new(move || gate.is_open()),
+            Arc::clone(&hold),
+            &self.filters,
+        )
+        .await;
         let task = GuestTask::attach(since, guest, self.outbox.guest.clone());
         self.part = Part::Running(Box::new(RunningGuest::new(task, nics, hold, origin)));
         let Some((_, GuestNotice::Up { running, accelerator, guest: up })) = self.inbox.guest.recv().await else {

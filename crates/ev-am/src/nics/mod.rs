@@ -1,5 +1,6 @@
 //! The guest's NICs: a TAP on the network's bridge for each, frames carried under the gate, neighbours told.
 
+mod filters;
 pub mod learned;
 
 use std::collections::BTreeSet;
@@ -11,6 +12,7 @@ use ev_core::vm::{NicConfig, Vm};
 use ev_net::{Continued, FrameGate, Links, LinksError, NicPump, NicPumpSpec, OutputHold, Tap, TapError, announce};
 use ev_vm::GuestPaths;
 
+pub use filters::Filters;
 use learned::Learned;
 
 /// Why a NIC is not connected.
@@ -36,6 +38,7 @@ pub struct Nics {
 struct WaysOut {
     gate: Arc<dyn FrameGate>,
     hold: Arc<OutputHold>,
+    filters: Filters,
     /// The guest does not run here yet.
     is_keeping: bool,
 }
@@ -56,16 +59,26 @@ struct Connected {
 
 impl Nics {
     /// Connects all NICs that the guest of `vm` has.
-    pub async fn connect(vm: &Vm, paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>) -> Self {
-        let mut nics = Self::keeping(paths, gate, hold);
+    pub async fn connect(
+        vm: &Vm,
+        paths: &GuestPaths,
+        gate: Arc<dyn FrameGate>,
+        hold: Arc<OutputHold>,
+        filters: &Filters,
+    ) -> Self {
+        let mut nics = Self::keeping(paths, gate, hold, filters);
         nics.ways_out.is_keeping = false;
         nics.follow(vm).await;
         nics
     }
 
     /// For a standby. After [`Self::follow`], its NICs keep the frames that arrive for the guest, and send nothing.
-    pub fn keeping(paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>) -> Self {
-        Self { places: Vec::new(), ways_out: WaysOut { gate, hold, is_keeping: true }, paths: paths.clone() }
+    pub fn keeping(paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>, filters: &Filters) -> Self {
+        Self {
+            places: Vec::new(),
+            ways_out: WaysOut { gate, hold, filters: filters.clone(), is_keeping: true },
+            paths: paths.clone(),
+        }
     }
 
     pub fn hold(&self) -> Arc<OutputHold> {
@@ -197,6 +210,7 @@ async fn connect(
         mac: config.mac,
         gate: Arc::clone(&ways_out.gate),
         hold: Arc::clone(&ways_out.hold),
+        filter: ways_out.filters.of_nic(config),
     })?;
     Ok(Connected { tap, pump })
 }

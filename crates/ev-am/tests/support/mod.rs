@@ -106,6 +106,7 @@ impl Host {
             blackout_ms: 300,
             has_kvm: false,
             features: ev_core::features::FeatureLevel::FIRST,
+            filters: std::collections::BTreeMap::new(),
         };
         std::fs::write(self.folder.join("am.json"), serde_json::to_vec(&config).unwrap()).unwrap();
     }

@@ -103,6 +103,7 @@ impl PoolState {
             Command::NetworkAdd { network } => self.add_network(network),
             Command::NetworkRemove { id } => self.remove_network(id),
             Command::NetworkSet { id, settings } => self.set_network(id, *settings),
+            Command::NetworkFilter { id, change } => self.set_filter(id, change),
             Command::SettingsSet { settings } => self.set_settings(settings),
             Command::LicenceSet { text } => {
                 self.licence = Some(text);

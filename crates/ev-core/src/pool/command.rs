@@ -228,6 +228,11 @@ pub enum Command {
         id: NetworkId,
         settings: Box<NetworkSettings>,
     },
+    /// Switches the filter of a network, and replaces the addresses of the VMs that `change` names.
+    NetworkFilter {
+        id: NetworkId,
+        change: super::NetworkFilter,
+    },
     SettingsSet {
         settings: Settings,
     },
@@ -553,6 +558,7 @@ impl Command {
             Self::JobStep { command: Some(command), .. } | Self::Once { command, .. } => {
                 command.needs().max(FeatureLevel::FLOOR)
             }
+            Self::NetworkFilter { .. } => FeatureLevel::ADDRESS_FILTERS,
             Self::ReceiverSet { to, .. } => to.needs(),
             of_floor!() => FeatureLevel::FLOOR,
             of_first_release!() => FeatureLevel::FIRST,

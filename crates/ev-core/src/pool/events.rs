@@ -190,7 +190,9 @@ impl PoolState {
                 let object = host.map_or_else(|| pool.to_owned(), |host| self.member_name(host));
                 note(&object, EventKind::StorageRemoved { storage: name.clone() })
             }
-            Command::NetworkSet { id, .. } => note(&self.network_name(*id), EventKind::NetworkChanged),
+            Command::NetworkSet { id, .. } | Command::NetworkFilter { id, .. } => {
+                note(&self.network_name(*id), EventKind::NetworkChanged)
+            }
             // A log from before the floor must give the same state when a new member applies it.
             Command::NetworkRemove { id } if self.features >= FeatureLevel::FLOOR => {
                 note(&self.network_name(*id), EventKind::NetworkRemoved)

@@ -23,6 +23,7 @@ mod command;
 mod drills;
 mod events;
 mod features;
+mod filters;
 #[cfg(test)]
 pub(crate) mod fixtures;
 mod jobs;
@@ -81,6 +82,7 @@ pub use events::receivers::{
 };
 pub use events::{EVENTS_MAX, Event};
 pub use features::{Admission, FEATURES_SETTLE_MS, Support};
+pub use filters::NetworkFilter;
 pub use jobs::{DeviceWork, JOBS_MAX, Job, JobEnd, JobKind, When};
 pub use maintenance::{Exit, Leaving, Maintenance, MaintenanceChange, Purpose, Stage, Until, needs_host};
 pub use members::{CpuFacts, MEMBERS_MAX, Member, MemberKind, MemoryTracking};

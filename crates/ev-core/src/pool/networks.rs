@@ -127,6 +127,7 @@ impl PoolState {
             return Err(Refusal::NetworkInUse { network: network.name.clone(), vms: vms.join(", ") });
         }
         self.networks.remove(&id);
+        self.filters.remove(&id);
         Ok(Outcome::Done)
     }
 

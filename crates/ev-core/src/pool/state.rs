@@ -142,6 +142,8 @@ pub struct PoolState {
     /// The number that each of these folders showed last. It only rises.
     #[serde(default)]
     pub folder_marks: BTreeMap<StorageId, u64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub filters: BTreeMap<NetworkId, super::NetworkFilter>,
     /// Active alerts, by their key.
     pub alerts: BTreeMap<String, Alert>,
     /// The highest feature level that was used. It never falls. [`Self::features_at`] gives the present level.

@@ -63,7 +63,12 @@ pub struct NicPumpSpec {
     pub gate: Arc<dyn FrameGate>,
     /// Decides which frames wait for their epoch. All NICs of a guest share it.
     pub hold: Arc<OutputHold>,
+    /// Decides whether a frame of the guest is taken at all.
+    pub filter: FrameFilter,
 }
+
+/// Says whether the addresses in a frame are the guest's own.
+pub type FrameFilter = Box<dyn Fn(&[u8]) -> bool + Send>;
 
 /// A running pump. When it is dropped, its thread is ended before `drop` returns. So no frame leaves after that.
 pub struct NicPump {

@@ -13,12 +13,12 @@ use ev_types::ids::MacAddress;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
-use super::NicPumpSpec;
 use super::counters::{Shared, add};
 use super::kept::{GATE_TIME_MAX, KeptFrames, Stage};
 use super::link::{Link, Lost, QemuEnd};
 use super::outbound::Outbound;
 use super::stream::READ_BYTES_MAX;
+use super::{FrameFilter, NicPumpSpec};
 use crate::frame::{FRAME_BYTES_MAX, Frame};
 use crate::hold::OutputHold;
 use crate::learned::Learned;
@@ -49,6 +49,7 @@ pub(super) struct Pump {
     next_connect: Instant,
     outbound: Outbound,
     hold: Arc<OutputHold>,
+    filter: FrameFilter,
     learned: Learned,
     frame: Box<[u8]>,
     stage: Stage,
@@ -76,7 +77,7 @@ struct Ready {
 
 impl Pump {
     pub(super) fn new(spec: NicPumpSpec, shared: Arc<Shared>, orders: Orders, stage: Stage) -> Self {
-        let NicPumpSpec { name, socket, connect, tap, mac, gate, hold } = spec;
+        let NicPumpSpec { name, socket, connect, tap, mac, gate, hold, filter } = spec;
         let outbound = Outbound::new(tap.clone(), gate, Arc::clone(&hold), Arc::clone(&shared));
         Self {
             name,
@@ -91,6 +92,7 @@ impl Pump {
             next_connect: Instant::now(),
             outbound,
             hold,
+            filter,
             learned: Learned::default(),
             frame: vec![0; FRAME_BYTES_MAX].into_boxed_slice(),
             stage,
@@ -254,6 +256,10 @@ impl Pump {
     fn carry_out(&mut self) {
         let Some(qemu) = &mut self.qemu else { return };
         let read = qemu.read(|frame| {
+            // First, because the host announces the addresses that it has learned.
+            if !(self.filter)(frame.bytes) {
+                return;
+            }
             if self.learned.note_sent(self.mac, frame.bytes) {
                 self.shared.set_learned(self.learned.addresses());
             }

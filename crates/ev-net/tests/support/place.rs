@@ -85,6 +85,7 @@ impl Place {
             mac: GUEST,
             gate,
             hold: Arc::clone(&self.hold),
+            filter: Box::new(|_| true),
         }
     }
 

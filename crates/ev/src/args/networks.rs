@@ -1,7 +1,7 @@
 //! The commands for networks of VMs.
 
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use clap::{Args, Subcommand};
 use ev_api::network::NetworkSettings;
@@ -48,6 +48,23 @@ Evenkeel refuses changes that would disconnect running VMs. Shut them down first
         #[command(flatten)]
         settings: NetworkSettingsArgs,
     },
+    /// Drop the frames of guests that forge a MAC or IP address
+    #[command(
+        name = "network-filter",
+        after_help = "Example:
+  ev network-filter vm on --address db01=192.0.2.10,2001:db8::10
+
+Each guest must then use the MAC address of its network adapter. A VM with --address can use only
+these IP addresses. Other VMs can use all other ones. The change applies to running VMs at once."
+    )]
+    Filter {
+        network: String,
+        #[arg(value_parser = clap::builder::BoolishValueParser::new(), action = clap::ArgAction::Set, value_name = "on|off", hide_possible_values = true)]
+        on: bool,
+        /// All IP addresses of a VM, or `none`. Can be given several times
+        #[arg(long = "address", value_name = "VM=ADDRESS,...", value_parser = addresses)]
+        addresses: Vec<(String, Vec<IpAddr>)>,
+    },
     /// Remove a network that no VM uses
     #[command(name = "network-remove")]
     Remove { network: String },
@@ -83,6 +100,17 @@ fn uplink(text: &str) -> Result<Uplink, String> {
         return Err("give the name of an interface, such as eno2, or that of a host before it: alpha:eno2".to_owned());
     }
     Ok(Uplink { host: host.map(str::to_owned), interface: interface.to_owned() })
+}
+
+fn addresses(text: &str) -> Result<(String, Vec<IpAddr>), String> {
+    let (vm, list) = text.rsplit_once('=').ok_or("give a VM and its addresses, such as db01=192.0.2.10")?;
+    let words = list.split([',', ' ', ';']).filter(|word| !word.is_empty() && *word != NONE);
+    // People copy an address with the prefix of its network.
+    let address = |word: &str| {
+        let plain = word.split_once('/').map_or(word, |(address, _)| address);
+        plain.parse().map_err(|_| format!("{word:?} is not an IP address"))
+    };
+    Ok((vm.trim().to_owned(), words.map(address).collect::<Result<_, _>>()?))
 }
 
 fn probe(text: &str) -> Result<Ipv4Addr, String> {

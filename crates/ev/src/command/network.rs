@@ -1,8 +1,8 @@
 //! `network-*`: networks of VMs, and how hosts are connected with them.
 
 use ev_api::client::Client;
-use ev_api::network::{HostUplinkView, NetworkAdd, NetworkSettings, NetworkView, UplinkState};
-use ev_api::routes::{AddNetwork, ListNetworks, RemoveNetwork, SetNetwork, ShowNetwork};
+use ev_api::network::{HostUplinkView, NetworkAdd, NetworkFilter, NetworkSettings, NetworkView, UplinkState};
+use ev_api::routes::{AddNetwork, FilterNetwork, ListNetworks, RemoveNetwork, SetNetwork, ShowNetwork};
 
 use super::host::print_notes;
 use crate::args::{Format, NetworkCommand};
@@ -18,6 +18,14 @@ pub async fn run(client: &Client, format: Format, command: NetworkCommand) -> Re
         NetworkCommand::Remove { network } => {
             print_notes(&client.ask(RemoveNetwork { network }).await?);
             return Ok(());
+        }
+        NetworkCommand::Filter { network, on, addresses } => {
+            let mut filter = NetworkFilter { on, ..NetworkFilter::default() };
+            for (vm, own) in addresses {
+                filter.addresses.entry(vm).or_default().extend(own);
+            }
+            print_notes(&client.ask(FilterNetwork { network: network.clone(), filter }).await?);
+            client.ask(ShowNetwork { network }).await?
         }
         NetworkCommand::Show { network } => client.ask(ShowNetwork { network }).await?,
         NetworkCommand::Add { name, bridge, settings } => {
@@ -55,6 +63,13 @@ fn in_short(host: &HostUplinkView) -> String {
     format!("{}: {state}", host.host)
 }
 
+fn filter_text(filter: &NetworkFilter) -> String {
+    let of_vms = filter.addresses.iter().map(|(vm, addresses)| {
+        format!("\n{vm}: {}", addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))
+    });
+    format!("{}{}", if filter.on { "on" } else { "off" }, of_vms.collect::<String>())
+}
+
 fn details(network: &NetworkView) -> String {
     let settings = &network.settings;
     let or_none = |value: Option<String>| value.unwrap_or_else(|| "none".to_owned());
@@ -65,6 +80,7 @@ fn details(network: &NetworkView) -> String {
         ("VLAN", or_none(settings.vlan.map(|vlan| vlan.to_string()))),
         ("MTU", format!("{} bytes", settings.mtu.unwrap_or(1500))),
         ("Probe address", or_none(settings.probe.map(|probe| probe.to_string()))),
+        ("Address filter", filter_text(&network.filter)),
     ]);
     let hosts = table(
         ["HOST", "UPLINK", "STATE", "TROUBLE"],

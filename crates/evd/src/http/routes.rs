@@ -67,6 +67,7 @@ fn pool_wide(routes: Routes) -> Routes {
         .on(async |call, SetStorage { storage, how }| storages::set(&call, storage, how).await)
         .on(async |call, RemoveStorage { storage, from }| storages::remove(&call, storage, from).await)
         .on(async |call, ShowNetwork { network }| networks::show(&call, &network))
+        .on(async |call, FilterNetwork { network, filter }| networks::filter(&call, &network, filter).await)
         .on(async |call, SetNetwork { network, settings }| networks::set(&call, &network, settings).await)
         .on(async |call, RemoveNetwork { network }| networks::remove(&call, &network).await)
         .on_stream(follow::follow)

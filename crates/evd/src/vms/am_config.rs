@@ -54,6 +54,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         blackout_ms: settings.blackout_ms,
         has_kvm: own.is_some_and(|own| own.cpu.accelerator == "kvm"),
         features: state.features,
+        filters: state.filters_of(vm.id),
     }
 }
 

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_api::network::{HostUplinkView, NetworkAdd, NetworkSettings, NetworkView, UplinkState};
+use ev_api::network::{HostUplinkView, NetworkAdd, NetworkFilter, NetworkSettings, NetworkView, UplinkState};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::features::FeatureLevel;
 use ev_core::forecast::{Failure, Outlook};
 use ev_core::ids::{HostId, NetworkId};
 use ev_core::pool::{self, Command, Member as PoolMember, Network, PoolState};
+use ev_core::vm::Vm;
 use ev_net::ports::vlan_name;
 use ev_net::{Links, LinksError, trial};
 use uuid::Uuid;
@@ -60,6 +61,20 @@ pub async fn set(call: &Call, network: &str, settings: NetworkSettings) -> Resul
     let settings = Box::new(network.settings.clone());
     call.propose(Command::NetworkSet { id: network.id, settings }).await?;
     applied(&call.member, &network).await
+}
+
+pub async fn filter(call: &Call, network: &str, filter: NetworkFilter) -> Result<Done, ApiError> {
+    let state = call.state();
+    let id = resolve::network(&state, network)?.id;
+    let mut change = pool::NetworkFilter { is_on: filter.on, addresses: BTreeMap::new() };
+    for (vm, addresses) in filter.addresses {
+        change.addresses.insert(resolve::vm(&state, &vm)?.id, addresses.into_iter().collect());
+    }
+    call.propose(Command::NetworkFilter { id, change }).await?;
+    let old = state.hosts().flat_map(|host| call.member.live.old_managers(host.id, FeatureLevel::ADDRESS_FILTERS));
+    let note =
+        |vm: &Vm| format!("{} is not filtered yet, because its Availability Manager is old: ev pool-upgrade", vm.name);
+    Ok(Done::noting(old.filter(|_| filter.on).filter_map(|vm| state.vms.get(&vm)).map(note).collect()))
 }
 
 pub async fn remove(call: &Call, network: &str) -> Result<Done, ApiError> {
@@ -167,7 +182,13 @@ fn said(member: &Member, state: &PoolState) -> Said {
 fn view(said: &Said, state: &PoolState, network: &Network) -> NetworkView {
     let pool::NetworkSettings { uplink, uplinks, vlan, mtu, probe } = network.settings.clone();
     let uplinks = uplinks.into_iter().map(|(host, interface)| (state.member_name(host), interface)).collect();
+    let filter = state.filters.get(&network.id).cloned().unwrap_or_default();
+    let named = filter
+        .addresses
+        .iter()
+        .filter_map(|(vm, own)| Some((state.vms.get(vm)?.name.clone(), own.iter().copied().collect())));
     NetworkView {
+        filter: NetworkFilter { on: filter.is_on, addresses: named.collect() },
         uuid: network.id.0,
         name: network.name.clone(),
         bridge: network.bridge.clone(),
