@@ -37,8 +37,14 @@ fn guests() -> PathBuf {
 /// # Panics
 /// If `cargo xtask guests` or `cargo xtask package` has not made them.
 pub(crate) fn installation(system: &str) -> (PathBuf, PathBuf) {
-    let packages = programs().parent().expect("target/debug lies in target").join("packages");
+    let (root, packages) = system_and_packages(system);
     assert!(packages.exists(), "{} is missing: run `cargo xtask package`", packages.display());
+    (root, packages)
+}
+
+/// The same, but the packages need not exist.
+pub(crate) fn system_and_packages(system: &str) -> (PathBuf, PathBuf) {
+    let packages = programs().parent().expect("target/debug lies in target").join("packages");
     (made(guests().join(system).join("root")), packages)
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use ev_lab::Lab;
 
-use crate::guests::installation;
+use crate::guests::{installation, system_and_packages};
 use crate::pool::{START_LIMIT, is_missed};
 use crate::wait::eventually;
 
@@ -34,14 +34,17 @@ static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 pub enum Debian {
     Twelve,
     Thirteen,
+    /// Debian 13 with each program that configures networks. Our packages can't be installed on it.
+    WithNetworkManagers,
 }
 
 impl Debian {
     fn installation(self) -> (PathBuf, PathBuf) {
-        installation(match self {
-            Self::Twelve => "machine",
-            Self::Thirteen => "machine-13",
-        })
+        match self {
+            Self::Twelve => installation("machine"),
+            Self::Thirteen => installation("machine-13"),
+            Self::WithNetworkManagers => system_and_packages("machine-networks"),
+        }
     }
 }
 
@@ -102,6 +105,14 @@ impl Machine {
             other => Err(format!("{other:?}")),
         });
         self.tell("the system has ended");
+    }
+
+    /// Its root folder, as the test sees it.
+    ///
+    /// # Panics
+    /// If it is off.
+    pub fn root(&self) -> PathBuf {
+        PathBuf::from(format!("/proc/{}/root", self.systemd().expect("the machine is on")))
     }
 
     /// Whether its system has ended, as it does for a reboot.

@@ -2,8 +2,10 @@
 //!
 //! - `interfaces` reads and changes this machine's interfaces.
 //! - `discovery` asks on each interface which machines are there, and answers such questions.
+//! - `bridge` writes the commands that move a host's address to a bridge.
 //! - `proposal` decides how a host uses each interface. It does no I/O.
 
+pub mod bridge;
 pub mod discovery;
 pub mod interfaces;
 pub mod proposal;

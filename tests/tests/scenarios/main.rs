@@ -4,6 +4,7 @@ mod alerts;
 mod alone;
 mod backups;
 mod bad_input;
+mod bridges;
 mod busy;
 mod causes;
 mod clocks;

@@ -1,5 +1,7 @@
 //! Installs Debian 12 and 13 into folders: the systems of the machines on which a scenario installs our packages.
 
+use std::path::Path;
+
 use anyhow::Result;
 
 use super::cache::{self, Inputs};
@@ -12,9 +14,20 @@ const PACKAGES: &str = "systemd-sysv,dbus,ca-certificates,qemu-system-x86,qemu-u
 /// What the scenarios use besides. busybox serves the repository.
 const TOOLS: &str = "wget,busybox,libfaketime";
 
+/// Each program for which `ev setup` prints the commands for a bridge.
+const NETWORK_MANAGERS: &str =
+    "systemd-sysv,dbus,iproute2,ifupdown,bridge-utils,dhcpcd-base,network-manager,netplan.io,udev";
+
+/// A system without our packages. Takes some minutes, unless it is there.
+fn ensure_with_network_managers() -> Result<()> {
+    let make = |folder: &Path| debian::bootstrap_suite("trixie", &folder.join("root"), NETWORK_MANAGERS);
+    cache::ensure("machine-networks", &Inputs::default().text(NETWORK_MANAGERS), make).map(drop)
+}
+
 /// Takes some minutes, unless they are there.
 pub fn ensure() -> Result<()> {
     setup::install_missing(&["apt-utils"])?;
+    ensure_with_network_managers()?;
     let all = format!("{PACKAGES},{TOOLS}");
     let inputs = Inputs::default().text(&all);
     let twelve = cache::ensure("machine", &inputs, |folder| debian::bootstrap(&folder.join("root"), &all))?;

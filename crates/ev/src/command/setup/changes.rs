@@ -52,8 +52,8 @@ impl Change {
 
 /// Whether NetworkManager configures the interface.
 pub fn has_network_manager(interface: &Interface) -> bool {
-    let state = fs::read_to_string(format!("/run/NetworkManager/devices/{}", interface.index));
-    state.is_ok_and(|state| state.lines().any(|line| line == "managed=true"))
+    ev_setup::bridge::Manager::of(std::path::Path::new("/"), interface.index)
+        == ev_setup::bridge::Manager::NetworkManager
 }
 
 /// The changes that put new settings into effect.

@@ -6,10 +6,10 @@ use ev_api::client::Client;
 use ev_api::host::HostView;
 use ev_api::routes::{ListBackupTargets, ListReceivers, ListUsers, ShowPool, ShowVersion};
 use ev_api::user::UserInvited;
+use ev_setup::bridge::Manager;
 use ev_setup::interfaces::{Interface, Kind};
 use serde::Serialize;
 
-use super::changes::has_network_manager;
 use super::settings::{self, Existing, PATH};
 use super::{hosts, networks, patiently};
 use crate::exit::Failure;
@@ -123,36 +123,10 @@ fn uplink(host: &HostView, all: &[Interface]) -> Option<String> {
         }
         (None, None) => format!(
             "This host has no free network adapter, so its VMs must share {name} through a bridge.\n\
-             Making the bridge can cut off your connection, so do it at the machine's own keyboard.\n{}\n\
+             Making the bridge can cut off your connection, so be near the machine's own keyboard. Run as root:\n\n{}\n\n\
              Then restart the machine, and run: ev network-add lan --bridge br0 --uplink {name}",
-            bridge_steps(management)
+            Manager::of(Path::new("/"), management.index).commands(name)
         ),
     };
     Some(format!("An uplink, so that other machines reach the VMs. {how}"))
-}
-
-/// How to move the host's address to a bridge, with the tool that configures the interface.
-fn bridge_steps(interface: &Interface) -> String {
-    let name = &interface.name;
-    let networkd = std::fs::read_to_string(Path::new("/run/systemd/netif/links").join(interface.index.to_string()));
-    let networkd = networkd.unwrap_or_default();
-    if has_network_manager(interface) {
-        format!(
-            "  nmcli connection add type bridge ifname br0 bridge.stp no ipv4.method manual ipv4.addresses \
-             ADDRESS/PREFIX ipv4.gateway GATEWAY ipv4.dns SERVER\n  \
-             nmcli connection add type ethernet ifname {name} master br0 connection.autoconnect-priority 100"
-        )
-    } else if let Some(file) = networkd.lines().find_map(|line| line.strip_prefix("NETWORK_FILE=")) {
-        format!(
-            "  printf '[NetDev]\\nName=br0\\nKind=bridge\\n' > /etc/systemd/network/00-br0.netdev\n  \
-             printf '[Match]\\nName={name}\\n[Network]\\nBridge=br0\\n' > /etc/systemd/network/00-{name}.network\n  \
-             Copy {file} to /etc/systemd/network/00-br0.network, with only Name=br0 under [Match]."
-        )
-    } else {
-        format!(
-            "  apt install bridge-utils\n  \
-             In /etc/network/interfaces, replace {name} by br0, and allow-hotplug by auto.\n  \
-             Add this line below \"iface br0\": bridge_ports {name}"
-        )
-    }
 }
