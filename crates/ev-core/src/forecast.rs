@@ -115,6 +115,8 @@ pub struct After<'a> {
     memory_mib: BTreeMap<HostId, u64>,
     /// The VMs whose Availability Managers know that the last host needs no lease.
     with_last_hosts: BTreeSet<VmId>,
+    /// The VMs whose active host reports that their guest has not started, or has ended.
+    idle: BTreeSet<VmId>,
 }
 
 impl<'a> After<'a> {
@@ -140,7 +142,14 @@ impl<'a> After<'a> {
         });
         let group = groups.max_by_key(|group: &BTreeSet<_>| (now.votes_of(group), group.len()));
         let group = group.unwrap_or_default();
-        Self { now, failure, group, memory_mib: BTreeMap::new(), with_last_hosts: BTreeSet::new() }
+        Self {
+            now,
+            failure,
+            group,
+            memory_mib: BTreeMap::new(),
+            with_last_hosts: BTreeSet::new(),
+            idle: BTreeSet::new(),
+        }
     }
 
     /// Lets the forecast know how much memory each host has.
@@ -153,6 +162,12 @@ impl<'a> After<'a> {
     #[must_use]
     pub fn with_last_hosts(self, with_last_hosts: BTreeSet<VmId>) -> Self {
         Self { with_last_hosts, ..self }
+    }
+
+    /// Lets the forecast know which guests do not run, although their records say so.
+    #[must_use]
+    pub fn with_idle(self, idle: BTreeSet<VmId>) -> Self {
+        Self { idle, ..self }
     }
 
     /// What the failure would do to a VM. `None`: the VM is off, and nobody wants it to run.
@@ -175,7 +190,13 @@ impl<'a> After<'a> {
                 (Fate::Continues, why.to_owned(), is_cut_off.then(|| self.repaired()))
             }
             Failure::Host(_) | Failure::QuorumServer(_) | Failure::Network(_) | Failure::Management(_) => {
-                let (verdict, host) = self.without_members(vm);
+                let (mut verdict, host) = self.without_members(vm);
+                // A guest that does not run can't continue, and its start needs a lease.
+                if verdict.0 == Fate::Continues && host == vm.authority.active && self.idle.contains(&vm.id) {
+                    let has_lease = self.can_decide() && host.is_some_and(|host| self.group.contains(&host));
+                    let fate = if has_lease { Fate::Restarts } else { Fate::Stops };
+                    verdict = (fate, "its guest does not run now".to_owned(), verdict.2);
+                }
                 match host.and_then(|host| self.shortage(vm, host, verdict.0)) {
                     Some(shortage) => {
                         is_cut_off = matches!(shortage, fitness::Shortage::Network { .. });
@@ -193,7 +214,13 @@ impl<'a> After<'a> {
             (_, Level::Restart | Level::Component) => Fate::Restarts,
             (_, Level::Unprotected) => Fate::Stops,
         };
-        Some(Outlook { fate, why, until, is_less_than_promised: fate < promised, is_cut_off })
+        Some(Outlook {
+            fate,
+            why,
+            until,
+            is_less_than_promised: fate < promised && !self.idle.contains(&vm.id),
+            is_cut_off,
+        })
     }
 
     /// Whether the pool still has a pool master then.
@@ -220,8 +247,12 @@ impl<'a> After<'a> {
         }
     }
 
-    /// A VM that no connected host can run now. A further failure does not make that worse.
+    /// A VM that no connected host can run now, or that fails at each start. A further failure does not make that worse.
     fn down_already(&self, vm: &Vm) -> Option<Verdict> {
+        let fails = |kind: &AlertKind| matches!(kind, AlertKind::VmFailing { vm: of, .. } if *of == vm.id);
+        if self.now.state.alerts_where(fails).next().is_some() {
+            return Some((Fate::Stops, "it does not run now, because it ends again and again".to_owned(), None));
+        }
         let is_online = |host: &HostId| self.now.online.contains(host);
         let runs = vm.authority.active.as_ref().is_some_and(is_online);
         if runs || vm.hosts.iter().any(|host| is_online(host) && vm.authority.holds_all_good(*host)) {

@@ -22,8 +22,8 @@
 //! | a lost standby's disks or memory stay | nobody acts at the end: output waits for ever |
 
 use ev_sim::availability::{
-    Deletions, Forecasts, Moves, Summary, check_model, deletions, forecast, leaving, moves, power_failure, run,
-    second_fault,
+    Deletions, Forecasts, Moves, Summary, check_model, deletions, forecast, forecast_after_faults, leaving, moves,
+    power_failure, run, second_fault,
 };
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
@@ -68,6 +68,18 @@ fn what_is_forecast_comes_true() {
         );
         assert!(sum.networks > schedules / 5, "too few networks fail: {sum:?}");
         assert!(sum.saved_from_shutdown > 0, "no guest that ignores a shutdown was taken over: {sum:?}");
+    }
+}
+
+#[test]
+fn after_random_faults_one_host_answers_and_no_forecast_promises_too_much() {
+    let mut sum = Forecasts::default();
+    let schedules = schedules(1_000);
+    for_each_seed(schedules, |seed| sum.add(forecast_after_faults(seed)));
+    println!("{sum:?}");
+    if all_are_run() {
+        assert!(sum.continues > schedules / 10 && sum.restarts > schedules / 100, "too little is tried: {sum:?}");
+        assert!(sum.without_uplink > 0 && sum.without_memory > 0, "no guest meets a weak host: {sum:?}");
     }
 }
 

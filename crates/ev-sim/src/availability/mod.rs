@@ -39,7 +39,7 @@ mod run;
 pub(crate) mod world;
 
 pub use deletions::{Deletions, deletions};
-pub use forecast::{Forecasts, forecast};
+pub use forecast::{Forecasts, forecast, forecast_after_faults};
 pub use last_host::second_fault;
 pub use leaving::{Departures, leaving, power_failure};
 pub use model::{Visited, check_model};

@@ -1,6 +1,8 @@
 //! Says who can talk to whom, and delivers the heartbeats of the hosts.
 
 use ev_core::availability::master::Path;
+use ev_core::detour::UplinkReport;
+use ev_core::ids::NetworkId;
 
 use super::host::Life;
 use super::world::World;
@@ -28,6 +30,19 @@ impl World {
 
     /// Heartbeats of all hosts that can hear each other on the management network or a private link.
     pub(super) fn heartbeats(&mut self) {
+        if let Some((weak, master)) =
+            self.lacks_uplink.zip(self.leader).filter(|(weak, master)| self.connected(*weak, *master))
+        {
+            let report = |network: &NetworkId| UplinkReport {
+                network: *network,
+                interface: "eno2".to_owned(),
+                works: false,
+                through: None,
+                trouble: None,
+            };
+            let (host, reports) = (self.hosts[weak].id, self.state.networks.keys().map(report).collect());
+            self.hosts[master].master.host_uplinks(host, reports);
+        }
         for (from, to) in [(0, 1), (1, 0)] {
             let both_up = self.hosts[from].life == Life::Up && self.hosts[to].life == Life::Up;
             let sender = self.hosts[from].id;

@@ -197,7 +197,7 @@ fn report(world: &mut World, index: usize) {
     }
 }
 
-fn faults(world: &mut World, faulty: u64) {
+pub(super) fn faults(world: &mut World, faulty: u64) {
     if let Some((index, _)) = world.doomed.take_if(|(_, at_ms)| *at_ms <= world.now_ms) {
         world.crash(index);
     }

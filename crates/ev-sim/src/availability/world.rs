@@ -112,6 +112,10 @@ pub(super) struct World {
     pub(super) calm: bool,
     /// The guest keeps running when it is asked to power down.
     pub(super) ignores_shutdown: bool,
+    /// No client reaches a guest on this host.
+    pub(super) lacks_uplink: Option<usize>,
+    /// No guest boots on this host.
+    pub(super) lacks_memory: Option<usize>,
 }
 
 impl World {
@@ -146,6 +150,8 @@ impl World {
             summary: Summary::default(),
             calm: false,
             ignores_shutdown: false,
+            lacks_uplink: None,
+            lacks_memory: None,
         };
         for index in 0..2 {
             // The other schedules have a member of an earlier release.
@@ -383,6 +389,10 @@ impl World {
     /// The guest boots: its memory is new, its disks are what lies here.
     fn start_guest(&mut self, index: usize, since: Generation) {
         self.mark_started(index, since);
+        if self.lacks_memory == Some(index) {
+            let cause = EndCause::StartFailed("the host has too little memory".to_owned());
+            return self.send(InFlight::Done { on: index, event: Event::Ended { cause, clean: false } });
+        }
         let (memory, disk) = (self.memories.fork(None, self.now_ms), self.hosts[index].disk);
         if let Some(seen) = self.seen {
             assert!(

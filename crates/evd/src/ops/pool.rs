@@ -10,6 +10,7 @@ use ev_core::availability::master::Path;
 use ev_core::forecast::{After, Failure, Now, Outlook, failures};
 use ev_core::ids::MemberId;
 use ev_core::pool::{self, PoolState};
+use ev_core::report::GuestState;
 use ev_pool::VoterRole;
 
 use super::alerts::events;
@@ -90,8 +91,14 @@ fn forecast(call: &Call, now: Now<'_>) -> (Vec<ForecastView>, Vec<NetworkForecas
     let memory_mib: BTreeMap<_, _> = now.state.hosts().filter_map(memory_of).collect();
     let with_rule = now.state.vms.values().filter(|vm| last_host::knows_rule(&call.member, now.state, vm));
     let with_rule: BTreeSet<_> = with_rule.map(|vm| vm.id).collect();
+    let is_idle = |vm: &&ev_core::vm::Vm| {
+        let report = vm.authority.active.and_then(|host| call.member.live.reports_of(vm.id).remove(&host));
+        report.is_some_and(|report| !matches!(report.guest, GuestState::Running { .. } | GuestState::Paused { .. }))
+    };
+    let idle: BTreeSet<_> = now.state.vms.values().filter(is_idle).map(|vm| vm.id).collect();
     for failure in failures(now) {
         let after = After::new(now, failure).with_memory(memory_mib.clone()).with_last_hosts(with_rule.clone());
+        let after = after.with_idle(idle.clone());
         let vms = now.state.vms.values().filter(|vm| call.sees(now.state, vm.id)).filter_map(|vm| {
             let outlook = networks::with_detour(&call.member, now.state, failure, after.outlook(vm)?);
             let Outlook { fate, why, until, is_less_than_promised, is_cut_off } = outlook;

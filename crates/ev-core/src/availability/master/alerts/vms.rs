@@ -123,6 +123,11 @@ fn failing(view: View<'_>, vm: &Vm, times: u32) -> Option<AlertKind> {
         | GuestState::Running { .. }
         | GuestState::Paused { .. } => "the reason of the last time is in the events",
     };
+    // The next attempt proves nothing until its guest runs.
+    if times >= FAILURES_WORTH_AN_ALERT && matches!(report.guest, GuestState::Absent | GuestState::Starting { .. }) {
+        let key = AlertKind::VmFailing { vm: vm.id, times, why: String::new() }.key();
+        return view.state.alerts.get(&key)?.kind.clone();
+    }
     let is_worth_it = times >= FAILURES_WORTH_AN_ALERT && ended;
     is_worth_it.then(|| AlertKind::VmFailing { vm: vm.id, times, why: why.to_owned() })
 }
