@@ -1,33 +1,13 @@
 //! Disks on storages, devices and files that existed before: mirrored, taken over, away and back, and never overwritten by mistake.
 
 use std::fs;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use ev_api::vm::{DiskView, VmView};
-use ev_tests::{Pool, Protected, TestLab, TinyImage, eventually};
+use ev_tests::{LoopDevice, Pool, Protected, TestLab, TinyImage, eventually};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const DISK_BYTES: usize = 64 << 20;
-
-/// A loop device on a new file of that size. Dropped, it is detached.
-struct LoopDevice(String);
-
-impl LoopDevice {
-    fn new(image: &Path, bytes: u64) -> Self {
-        fs::File::create(image).and_then(|file| file.set_len(bytes)).expect("there is room");
-        let output = Command::new("losetup").args(["--find", "--show"]).arg(image).output().expect("losetup runs");
-        assert!(output.status.success(), "{output:?}");
-        Self(String::from_utf8(output.stdout).expect("a path").trim().to_owned())
-    }
-}
-
-impl Drop for LoopDevice {
-    fn drop(&mut self) {
-        let _ = Command::new("losetup").args(["--detach", &self.0]).status();
-    }
-}
 
 #[test]
 fn a_vm_on_a_device_and_a_storage_survives_takeovers_and_a_storage_that_is_away() {

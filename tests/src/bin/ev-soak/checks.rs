@@ -73,7 +73,7 @@ impl Forecast {
             Fault::Cut(links) => links.first().filter(|_| links.len() == 1).and_then(|link| of_link(*link)),
             Fault::BadLink(link, _) => of_link(*link),
             Fault::Unplugged(host) => self.of_network(NetworkKind::Management, Some(host), ""),
-            Fault::Crash(..) | Fault::BadTarget(_) => None,
+            Fault::RenamedUplink(_) | Fault::Crash(..) | Fault::BadTarget(_) => None,
         }
     }
 

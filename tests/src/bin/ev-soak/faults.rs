@@ -9,7 +9,8 @@ use crate::checks::Forecast;
 use crate::site::HOSTS;
 use crate::target::Damage;
 
-const QUORUM_SERVER: &str = "q1";
+pub const QUORUM_SERVER: &str = "q1";
+const UPLINK: &str = "vmnet";
 
 #[derive(Debug, Clone)]
 pub enum Fault {
@@ -18,6 +19,8 @@ pub enum Fault {
     /// The hosts do not reach each other on these networks.
     Cut(Vec<Network>),
     Unplugged(&'static str),
+    /// The host's uplink has another name, and is in no bridge.
+    RenamedUplink(&'static str),
     BadLink(Network, Flaw),
     Crash(&'static str, &'static str),
     BadTarget(Damage),
@@ -28,7 +31,7 @@ impl Fault {
     pub fn choose(rng: &mut Rng, target: &Path, forecast: Option<&Forecast>) -> Self {
         let host = rng.choice(HOSTS).expect("two");
         let link = rng.choice([Network::Private1, Network::Private2]).expect("two");
-        match rng.u8(..17) {
+        match rng.u8(..19) {
             0..=2 => Self::PowerCut(vec![host]),
             3 => Self::PowerCut(HOSTS.to_vec()),
             4 => Self::PowerCut([&HOSTS[..], &[QUORUM_SERVER]].concat()),
@@ -42,7 +45,8 @@ impl Fault {
             9 => Self::Cut(vec![Network::Management, Network::Private1, Network::Private2]),
             10 => Self::Unplugged(host),
             11 | 12 => Self::BadLink(link, if rng.bool() { Flaw::NoJumboFrames } else { Flaw::Loss(5) }),
-            14.. => Self::BadTarget(Damage::choose(rng, target)),
+            17.. => Self::RenamedUplink(host),
+            14..17 => Self::BadTarget(Damage::choose(rng, target)),
             _ => Self::Crash(host, if rng.bool() { "evd" } else { "ev-am" }),
         }
     }
@@ -54,6 +58,7 @@ impl Fault {
             Self::DeadDrive(_, _, RepairKind::Blank) => "drive replaced by a blank one",
             Self::DeadDrive(..) => "drive that fails and comes back",
             Self::Cut(_) | Self::Unplugged(_) => "cut network",
+            Self::RenamedUplink(_) => "renamed uplink",
             Self::BadLink(..) => "link that drops frames",
             Self::Crash(..) => "crashed program",
             Self::BadTarget(_) => "damaged backup target",
@@ -76,6 +81,7 @@ impl Fault {
                 HOSTS.iter().try_for_each(|host| lab.set_mtu(host, *link, 9_000))?;
                 lab.spoil(*link, *flaw)
             }
+            Self::RenamedUplink(host) => rename(lab, host, [UPLINK, "renamed"]),
             Self::Crash(host, program) => lab.kill_program(host, program).map(drop),
             Self::BadTarget(damage) => {
                 damage.begin().expect("the target's files can be changed");
@@ -93,6 +99,7 @@ impl Fault {
             Self::BadLink(link, _) => {
                 lab.heal().and_then(|()| HOSTS.iter().try_for_each(|host| lab.set_mtu(host, *link, 1_500)))
             }
+            Self::RenamedUplink(host) => rename(lab, host, ["renamed", UPLINK]),
             Self::Crash(..) => Ok(()),
             Self::BadTarget(damage) => {
                 damage.end().expect("the target gets its files back");
@@ -100,4 +107,14 @@ impl Fault {
             }
         }
     }
+}
+
+fn rename(lab: &Lab, host: &str, [old, new]: [&str; 2]) -> Result<(), LabError> {
+    // `evd` can switch the interface on between these steps.
+    let line = format!(
+        "for try in 1 2 3; do ip link set {old} down && ip link set {old} name {new} && break; done; ip link set {new} nomaster up"
+    );
+    let output = lab.command(host, "sh")?.args(["-c", &line]).output();
+    assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{line}: {output:?}");
+    Ok(())
 }

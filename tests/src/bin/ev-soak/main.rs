@@ -7,24 +7,28 @@
 //! The seed determines the choices. It does not determine the timing, so two runs with one seed can take different ways.
 
 mod checks;
+mod drives;
 mod faults;
 mod guest;
 mod import;
 mod operations;
 mod pager;
+mod second_fault;
 mod site;
 mod target;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ev_lab::RepairKind;
+use ev_api::vm::DesiredState;
+use ev_lab::{Network, RepairKind};
 use ev_tests::{Server, TestLab};
 use fastrand::Rng;
 
-use faults::Fault;
+use drives::Drives;
+use faults::{Fault, QUORUM_SERVER};
 use operations::Operation;
-use site::Site;
+use site::{HOSTS, Site};
 
 /// A fault begins within this time after the command of its round, in milliseconds.
 const FAULT_AFTER_MS: std::ops::Range<u64> = 100..2_500;
@@ -58,6 +62,42 @@ fn main() {
 
 /// Returns what has happened, for the summary.
 fn round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
+    match rng.u8(..10) {
+        0..=2 => round_with_dead_host(site, rng, number),
+        _ => mixed_round(site, rng, number),
+    }
+}
+
+/// One host dies, and one more thing is wrong before or after that.
+fn round_with_dead_host(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
+    let (host, kind) = (rng.choice(HOSTS).expect("two"), rng.u8(..3));
+    site.begin_round();
+    // The tiny guest has no program that would power it down.
+    let ignores = (kind == 0).then(|| site.guests[rng.usize(..site.guests.len())].name);
+    ignores.into_iter().for_each(|name| _ = site.pool.ok("h1", &["vm-shutdown", name]));
+    let drives = (kind == 1).then(|| Drives::add(site, host, number));
+    let unplugged = (kind == 2)
+        .then(|| rng.choice(HOSTS.into_iter().filter(|one| *one != host).chain([QUORUM_SERVER]).collect::<Vec<_>>()))
+        .flatten();
+    let what = ["ignored shutdown", "swapped drives", "second fault"][usize::from(kind)];
+    let (forecast, fault) = (checks::Forecast::now(site), Fault::PowerCut(vec![host]));
+    eprintln!("    {fault:?} with {what} {}", ignores.unwrap_or_default());
+    fault.begin(site.lab).expect("the lab can do it");
+    assert!(forecast.check(site, &fault), "the pool has no forecast for a dead host");
+    drives.iter().for_each(Drives::swap);
+    unplugged.into_iter().for_each(|machine| second_fault::begin(site, host, machine));
+    let plug = || unplugged.into_iter().try_for_each(|machine| site.lab.plug(machine, Network::Management));
+    let mended = if rng.bool() { plug().and(fault.end(site.lab)) } else { fault.end(site.lab).and(plug()) };
+    mended.expect("the lab can do it");
+    drives.into_iter().for_each(|drives| drives.check_and_remove(site));
+    if let Some(name) = ignores {
+        site.insist(&["vm-start", name], || site.vm(name).desired != DesiredState::Running);
+    }
+    checks::after_round(site, None);
+    vec![format!("fault: power cut of one machine, with {what}"), "forecasts that came true".to_owned()]
+}
+
+fn mixed_round(site: &mut Site<'_>, rng: &mut Rng, number: u64) -> Vec<String> {
     let (has_operation, has_fault) =
         rng.choice([(true, false), (true, true), (true, true), (false, true)]).expect("four");
     let (mut happened, mut blank, mut has_hit_target) = (Vec::new(), None, false);
