@@ -38,7 +38,7 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
         let times = shared.election_times();
         let metrics = shared.metrics();
         publish_leadership(&shared, &metrics);
-        if shared.is_outdated() {
+        if shared.is_outdated() || shared.stands_back.load(Ordering::Relaxed) {
             step_aside(&shared);
             continue;
         }

@@ -182,6 +182,8 @@ pub(crate) struct Shared {
     missed_at: Mutex<Option<Instant>>,
     /// The pool does not know this host's key yet, so nobody would carry out what it signs.
     pub cant_lead: AtomicBool,
+    /// See [`PoolNode::stand_back`].
+    pub stands_back: AtomicBool,
     /// A quorum server that leads and wants a host to take over.
     pub standing_down: AtomicBool,
 }
@@ -212,6 +214,15 @@ impl std::fmt::Debug for PoolNode {
 }
 
 impl PoolNode {
+    /// While this is on, the member still votes, but does not lead.
+    pub fn stand_back(&self, is_on: bool) {
+        self.shared.stands_back.store(is_on, Ordering::Relaxed);
+        if !is_on && !self.shared.is_outdated() {
+            self.shared.standing_down.store(false, Ordering::Relaxed);
+            self.shared.raft.runtime_config().heartbeat(true);
+        }
+    }
+
     /// Start from what the folder holds; with an empty folder the member waits to be added by the master, or for
     /// [`Self::initialize`]. Requests of others have to be handed to [`Self::answer`].
     ///
@@ -264,6 +275,7 @@ impl PoolNode {
             heard: Mutex::new(Instant::now()),
             missed_at: Mutex::new(None),
             cant_lead: AtomicBool::new(false),
+            stands_back: AtomicBool::new(false),
             standing_down: AtomicBool::new(false),
         });
         let owned = Owned { tasks: Mutex::default(), writer: Mutex::new(Some(thread)) };

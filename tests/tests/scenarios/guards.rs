@@ -51,7 +51,7 @@ fn a_filter_silences_a_running_guest_that_uses_another_address_than_its_own() {
 }
 
 #[test]
-fn a_copy_of_a_host_that_is_switched_on_later_starts_no_vm_and_raises_an_alert() {
+fn a_copy_of_a_host_that_is_switched_on_later_raises_an_alert_and_starts_no_vm_while_that_host_runs() {
     let lab = TestLab::up(3, 1);
     let (protected, load) = Protected::tiny(&lab);
     let (pool, plan) = (&protected.pool, lab.plan());
@@ -85,10 +85,14 @@ fn a_copy_of_a_host_that_is_switched_on_later_starts_no_vm_and_raises_an_alert()
     assert!(
         !std::path::Path::new(&run).join("vms").join(pool.vm("h1", "tiny").uuid.to_string()).join("qemu.pid").exists()
     );
-    lab.kill(copy).expect("dies");
+    // The person takes the wrong machine for the old one.
+    lab.kill(&real).expect("dies");
     lab.shell("h1", "ip neighbour flush all");
+    eventually("the copy to take the host's place", LIMIT, || {
+        let processes = lab.processes(copy).expect("it is on");
+        processes.iter().find(|process| process.program == "ev-am").map(drop).ok_or("it runs no VM")
+    });
     load.wait_for_more(20, LIMIT);
-    protected.in_sync("h1");
     protected.assert_nothing_lost(load);
     protected.one_guest_process();
 }

@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 pub struct Looked {
     is_done: watch::Sender<bool>,
-    /// Another machine is this host, so the look never happens.
+    /// Another machine is this host, so the look waits.
     has_twin: watch::Sender<bool>,
 }
 
@@ -22,6 +22,7 @@ impl Looked {
 
     pub fn set_done(&self) {
         self.is_done.send_replace(true);
+        self.has_twin.send_replace(false);
     }
 
     pub fn set_twin(&self) {

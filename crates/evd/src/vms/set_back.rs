@@ -53,13 +53,11 @@ pub async fn watch(app: Arc<App>, member: Arc<Member>) {
         let state = states.borrow_and_update().clone();
         // Right after a start the state may be as old as the storage.
         if member.node.is_up_to_date() && state.members.contains_key(&member.host) {
-            if !member.looked.is_done() && twin::runs(&member).await {
-                tracing::error!(
-                    "another machine is this host already, so this one starts no VM: switch the old machine off"
-                );
-                member.looked.set_twin();
-                return std::future::pending().await;
+            if !member.looked.is_done() {
+                twin::wait_until_none_runs(&member).await;
             }
+            // The wait can have been long.
+            let state = member.state();
             // First: a replica on a storage may be opened as soon as the default folder was looked at.
             let wanted = want_of_folders(&app, &member, &state).context("cannot write to the run folder");
             let default = look(&app, &member, &state, &mut marked.default).await;

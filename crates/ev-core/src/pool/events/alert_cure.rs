@@ -26,8 +26,7 @@ const DRIVE_ACTION: &str = "if the drive is too hot, repair the cooling. Otherwi
 const DAMAGE_ACTION: &str = "check the target's drives, and make new backups (ev vm-backup). Try to restore each damaged backup \
                              as a new VM, and delete it only if that fails or you do not need it";
 const DELETION_ACTION: &str = "let the hosts delete files in the target, or keep more backups (ev schedule-set)";
-const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again. If the right one came second, \
-                            then restart its daemon (systemctl restart evd)";
+const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
 const CLOCK_ACTION: &str = "run date on each host. Where it is wrong, install a time service (apt install chrony), and check that it \
                             reaches a time server (chronyc sources)";
 const MEMORY_ACTION: &str = "find what takes the memory (journalctl --dmesg, top), and end it or move VMs away. This alert ends an \

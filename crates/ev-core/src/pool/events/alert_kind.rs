@@ -49,8 +49,7 @@ pub enum AlertKind {
     #[display("the host's firewall drops the frames of its VMs: {why}")]
     FirewallDropsFrames { host: HostId, why: String, repair: String },
     #[display(
-        "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine was switched on. The \
-         one that came second starts no VM"
+        "two machines send heartbeats as this host. Probably its system disk was copied, and the old machine still runs"
     )]
     HostRunsTwice { host: HostId },
     #[display("the clock of {behind} {gap}. Dates of events and backups, schedules and certificates can be wrong")]

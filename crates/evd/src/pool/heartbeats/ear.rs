@@ -192,6 +192,11 @@ impl Ear {
         })
     }
 
+    /// [`Self::hears_twin`] then judges only by later heartbeats.
+    pub fn forget_echoes(&self) {
+        self.with(|notes| notes.heard.values_mut().for_each(|heard| heard.echo = Echo::default()));
+    }
+
     /// When each host last showed life on each path.
     #[must_use]
     pub fn last(&self) -> BTreeMap<(HostId, Path), Instant> {
