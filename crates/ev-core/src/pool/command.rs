@@ -560,7 +560,11 @@ impl Command {
             }
             Self::NetworkFilter { .. } => FeatureLevel::ADDRESS_FILTERS,
             Self::ReceiverSet { to, .. } => to.needs(),
-            of_floor!() => FeatureLevel::FLOOR,
+            // A member of release 0.2 refuses these values below the floor, too.
+            Self::MemberJoin { request, key, .. } if request.is_some() || key.is_some() => FeatureLevel::FLOOR,
+            Self::NetworkAdd { network } if !network.settings.is_default() => FeatureLevel::FLOOR,
+            Self::SettingsSet { settings } if settings.need_floor() => FeatureLevel::FLOOR,
+            Self::AdminTokenAdd { rights: Some(_), .. } | of_floor!() => FeatureLevel::FLOOR,
             of_first_release!() => FeatureLevel::FIRST,
         }
     }

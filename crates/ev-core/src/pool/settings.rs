@@ -80,6 +80,13 @@ fn weekly() -> u64 {
     7 * 24 * 3600
 }
 
+impl Settings {
+    /// Whether a pool from before feature levels lacks one of them.
+    pub(super) fn need_floor(&self) -> bool {
+        self.isolation_address.is_some() || !self.memory_reserve || self.second_factor_from.is_some()
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
