@@ -16,14 +16,14 @@ const CAUSES_MAX: usize = 10;
 pub struct Guest {
     pub name: String,
     pub is_wanted: bool,
-    pub is_starting: bool,
+    pub power: PowerState,
     pub health: Health,
 }
 
 impl From<VmView> for Guest {
     fn from(vm: VmView) -> Self {
         let is_wanted = !matches!(vm.desired, DesiredState::Shutdown | DesiredState::ForceOff);
-        Self { name: vm.name, is_wanted, is_starting: vm.power == PowerState::Starting, health: vm.health }
+        Self { name: vm.name, is_wanted, power: vm.power, health: vm.health }
     }
 }
 
@@ -91,10 +91,16 @@ fn sentence(guests: &[Guest]) -> String {
             _ => Some(format!("{} VMs {many}.", names.len())),
         }
     };
-    let down = say(|guest| guest.health == Health::Down, ["does not run", "do not run"]);
-    let starting = say(|guest| guest.health != Health::Down && guest.is_starting, ["is starting", "are starting"]);
+    let down = say(|guest| guest.power == PowerState::Paused, ["is paused", "are paused"]);
+    let unknown =
+        say(|guest| guest.power == PowerState::Unknown, ["is in an unknown state", "are in an unknown state"]);
+    // A guest that has ended, and must run, waits for its next start.
+    let starting = say(
+        |guest| matches!(guest.power, PowerState::Off | PowerState::Starting | PowerState::Stopping),
+        ["does not run yet", "do not run yet"],
+    );
     let weak = say(
-        |guest| guest.health == Health::Degraded && !guest.is_starting,
+        |guest| guest.power == PowerState::Running && guest.health != Health::Good,
         ["is less protected than promised", "are less protected than promised"],
     );
     let (all_run, promise) = match wanted[..] {
@@ -103,10 +109,10 @@ fn sentence(guests: &[Guest]) -> String {
         [one] => (format!("{} runs.", one.name), "It is as protected as its level promises."),
         _ => (format!("All {} VMs run.", wanted.len()), "Each is as protected as its level promises."),
     };
-    if down.is_none() && starting.is_none() {
+    if wanted.iter().all(|guest| guest.power == PowerState::Running) {
         return format!("{all_run} {}", weak.as_deref().unwrap_or(promise));
     }
-    [down, starting, weak].into_iter().flatten().collect::<Vec<_>>().join(" ")
+    [down, unknown, starting, weak].into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -115,18 +121,20 @@ mod tests {
 
     #[test]
     fn the_sentence_promises_protection_only_if_each_vm_has_it() {
-        let say = |healths: &[Health]| {
-            let guest = |(health, name): (&Health, char)| Guest {
+        let say = |states: &[(PowerState, Health)]| {
+            let guest = |(&(power, health), name): (&(PowerState, Health), char)| Guest {
                 name: name.to_string(),
                 is_wanted: true,
-                is_starting: false,
-                health: *health,
+                power,
+                health,
             };
-            sentence(&healths.iter().zip('a'..).map(guest).collect::<Vec<_>>())
+            sentence(&states.iter().zip('a'..).map(guest).collect::<Vec<_>>())
         };
-        assert_eq!(say(&[Health::Good; 2]), "All 2 VMs run. Each is as protected as its level promises.");
-        assert_eq!(say(&[Health::Degraded]), "a runs. a is less protected than promised.");
-        assert_eq!(say(&[Health::Down, Health::Good, Health::Down]), "a and c do not run.");
-        assert_eq!(say(&[Health::Down; 4]), "4 VMs do not run.");
+        let (good, paused) = ((PowerState::Running, Health::Good), (PowerState::Paused, Health::Down));
+        assert_eq!(say(&[good; 2]), "All 2 VMs run. Each is as protected as its level promises.");
+        assert_eq!(say(&[(PowerState::Running, Health::Degraded)]), "a runs. a is less protected than promised.");
+        assert_eq!(say(&[paused, good, paused]), "a and c are paused.");
+        assert_eq!(say(&[(PowerState::Stopping, Health::Good)]), "a does not run yet.");
+        assert_eq!(say(&[(PowerState::Unknown, Health::Down); 4]), "4 VMs are in an unknown state.");
     }
 }

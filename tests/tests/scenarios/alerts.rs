@@ -84,7 +84,9 @@ fn a_mail_begins_with_the_present_has_one_advice_and_is_silent_about_a_switch() 
     lab.kill("h2").expect("it runs");
     let alarm = mail_with("Now: h2 is down. tiny runs on h1, without redundancy");
     println!("{alarm}");
-    assert!(alarm.contains("Subject: [office] h2 is down") && alarm.matches("To do").count() == 1, "{alarm}");
+    // A machine without KVM is a second cause.
+    let advice = alarm.lines().filter(|line| line.contains("To do") && !line.contains("KVM"));
+    assert!(alarm.contains("Subject: [office] h2 is down") && advice.count() == 1, "{alarm}");
     lab.start("h2").expect("it is off");
     println!("{}", mail_with("Subject: [office] over: h2 is down"));
     println!("{}", mail_with("It is as protected as its level promises"));
