@@ -23,8 +23,8 @@ nmcli connection add type ethernet con-name br0-port ifname NAME master br0 conn
 nmcli connection modify br0 autoconnect yes"#;
 
 const NETPLAN: &str = r#"keys='addresses routes nameservers dhcp4 dhcp6 dhcp-identifier gateway4 gateway6'
-netplan get ethernets.SOURCE | awk -v keys=" $keys " '/^[a-z]/ { split($1, key, ":"); keep = index(keys, " " key[1] " ") } keep { print "      " $0 }' >/root/br0.yaml
-printf 'network:\n  version: 2\n  ethernets:\n    SOURCE: {}\n  bridges:\n    br0:\n      interfaces: [SOURCE]\n      macaddress: "%s"\n      parameters: {stp: false, forward-delay: 0}\n' MAC | cat - /root/br0.yaml | install -m 600 /dev/stdin /etc/netplan/90-br0.yaml
+netplan get ethernets.SOURCE | awk -v keys=" $keys " '/^[a-z]/ { split($1, key, ":"); keep = index(keys, " " key[1] " ") } keep { print "      " $0 }' >~/br0.yaml
+printf 'network:\n  version: 2\n  ethernets:\n    SOURCE: {}\n  bridges:\n    br0:\n      interfaces: [SOURCE]\n      macaddress: "%s"\n      parameters: {stp: false, forward-delay: 0}\n' MAC | cat - ~/br0.yaml | install -m 600 /dev/stdin /etc/netplan/90-br0.yaml
 for key in $keys; do netplan set ethernets.SOURCE.$key=null; done"#;
 
 const NETWORKD: &str = r#"cd /etc/systemd/network
@@ -34,7 +34,7 @@ printf '[Match]\nName=NAME\n[Network]\nBridge=br0\n' >00-br0-port.network
 chmod 644 00-br0*"#;
 
 const IFUPDOWN: &str = r#"command -v brctl || apt install bridge-utils
-cp -a /etc/network /root/network-without-bridge
+cp -a /etc/network ~/network-without-bridge
 sed -i -E -e '/^(auto|allow-hotplug) /{ /\sNAME(\s|$)/{ s/^\S+/auto/; s/\sNAME(\s|$)/ br0\1/ } }' -e "s/^iface NAME( +inet .*)/iface br0\1\n  bridge_ports NAME\n  bridge_hw MAC\n  bridge_fd 0/" -e 's/^iface NAME /iface br0 /' $(grep -rlw NAME /etc/network/interfaces /etc/network/interfaces.d)"#;
 
 impl Manager {

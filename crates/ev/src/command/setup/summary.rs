@@ -121,6 +121,10 @@ fn uplink(host: &HostView, all: &[Interface]) -> Option<String> {
         (None, Some(Interface { name: free, .. })) => {
             format!("Connect {free} with a switch, then run: ev network-set vm --uplink {}:{free}", host.name)
         }
+        (None, None) if is_stacked(name) => format!(
+            "This host has no free network adapter. In the system's network configuration, move its address from {name} to a bridge br0.\n\
+             Give the bridge the MAC address of {name}. Then run: ev network-add lan --bridge br0 --uplink {name}"
+        ),
         (None, None) => format!(
             "This host has no free network adapter, so its VMs must share {name} through a bridge.\n\
              Making the bridge can cut off your connection, so be near the machine's own keyboard. Run as root:\n\n{}\n\n\
@@ -129,4 +133,10 @@ fn uplink(host: &HostView, all: &[Interface]) -> Option<String> {
         ),
     };
     Some(format!("An uplink, so that other machines reach the VMs. {how}"))
+}
+
+/// Whether the interface is a bond or a VLAN. The commands for a bridge would break its configuration.
+fn is_stacked(interface: &str) -> bool {
+    let facts = std::fs::read_to_string(format!("/sys/class/net/{interface}/uevent")).unwrap_or_default();
+    facts.lines().any(|line| matches!(line, "DEVTYPE=bond" | "DEVTYPE=vlan"))
 }
