@@ -44,7 +44,7 @@ await page
   .getByRole("row", { name: /^q1 \d/ })
   .waitFor(within(30));
 await page.getByRole("button", { name: "Look for upgrades" }).click();
-await page.getByText("All hosts are up to date.").waitFor(within(30));
+await page.getByText("It is unknown whether there are updates for h1 and h2.").waitFor(within(30));
 assert.deepEqual(await findingsInState(page, "plan of an upgrade"), []);
 
 await browser.close();

@@ -109,7 +109,6 @@ async fn a_process_with_the_identity_and_namespaces_of_qemu_sees_no_network_and_
         format!(": </dev/tcp/127.0.0.1/{}", server.local_addr().unwrap().port()),
         format!("cat {}/notes", vms.path().display()),
         "cat /etc/passwd".to_owned(),
-        "cat ../../../../../../etc/passwd".to_owned(),
         "ls /sys/class || ls /var/lib".to_owned(),
         format!("cat /proc/{0}/cmdline || cat /proc/own/{0}/cmdline", std::process::id()),
         "cat /proc/cmdline".to_owned(),
@@ -119,5 +118,6 @@ async fn a_process_with_the_identity_and_namespaces_of_qemu_sees_no_network_and_
         assert!(is_possible(&[], &command), "the user alone can do this: {command}");
         assert!(!is_possible(&["--mount", "--net", "--ipc"], &command), "{command}");
     }
+    assert!(!is_possible(&["--mount"], "cat ../../../../../../etc/passwd"));
     assert!(is_possible(&["--mount", "--net", "--ipc"], "touch new") && paths.qemu_dir().join("new").exists());
 }

@@ -41,6 +41,7 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
     fields["kind"] = kind.into();
     let own = match kind {
         "network-faulty" => json!({"fault": "loss", "hosts": ["alpha", "beta"]}),
+        "clock-wrong" => json!({"behind": "beta", "gap": {"behind": {"host": "alpha", "more_than": "an hour"}}}),
         "replicas-differ" => json!({"hosts": ["alpha", "beta"]}),
         "drive-unhealthy" => json!({"device": "/dev/sda", "serial": "K4711"}),
         "disks-put-aside" => json!({"vm": "db01"}),
