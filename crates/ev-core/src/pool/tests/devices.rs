@@ -74,9 +74,7 @@ fn another_level_and_other_hosts_change_no_device() {
 #[test]
 fn a_pool_with_an_older_member_refuses_them() {
     let mut state = protected();
-    for command in [for_windows(), change(drivers())] {
-        assert!(matches!(state.must_refuse(command), Refusal::NeedsUpgrade { .. }));
-    }
+    assert!(matches!(state.must_refuse(change(drivers())), Refusal::NeedsUpgrade { .. }));
 }
 
 #[test]

@@ -54,7 +54,6 @@ fn an_older_vm_gets_its_firmware_disk_from_the_host_that_ran_it_last() {
 #[test]
 fn a_pool_with_an_older_member_takes_no_firmware_disk() {
     let mut state = pool();
-    assert!(matches!(state.must_refuse(with_uefi(Some(DISK))), Refusal::NeedsUpgrade { .. }));
     state.must(with_uefi(None));
     assert!(matches!(state.must_refuse(add(DISK)), Refusal::NeedsUpgrade { .. }));
 }

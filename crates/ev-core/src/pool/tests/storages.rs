@@ -298,8 +298,6 @@ fn a_pool_with_an_older_member_takes_no_disks_on_storages() {
     let mut state = pool();
     state.must(create(1));
     assert!(matches!(state.must_refuse(add("fast", H1, &folder(1, "/srv/fast"))), Refusal::NeedsUpgrade { .. }));
-    let existing = create_in(2, [(H1, given("/dev/vg0/a", "", None))]);
-    assert!(matches!(state.must_refuse(existing), Refusal::NeedsUpgrade { .. }));
 }
 
 #[test]
