@@ -1,4 +1,4 @@
-//! Finds the events that end an earlier warning. They are only information, but whoever got the warning must get them too.
+//! Finds the events that end an earlier warning. A receiver that got the warning also gets its end, which is only information.
 
 use crate::pool::{Event, EventKind, PoolState, Severity};
 

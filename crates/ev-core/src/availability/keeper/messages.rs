@@ -64,7 +64,7 @@ pub enum Event {
     StandbyLost {
         host: HostId,
     },
-    /// The guest is to go on on `host` from its memory now: what was let out of it is there.
+    /// The guest must continue on `host` now. That host's checkpoint covers all output that has left the guest.
     SwitchTo {
         host: HostId,
     },
