@@ -37,6 +37,6 @@ pub use links::{Links, LinksError, has_address};
 pub use packet_socket::PacketSocket;
 pub use ping::Ping;
 pub use ports::{FoundPort, TUNNEL_PORT, TunnelEnd};
-pub use private::PrivateNetwork;
+pub use private::{PrivateNetwork, on_own_thread};
 pub use pump::{Continued, NicPump, NicPumpSpec, PumpCounters, QemuEnd};
 pub use tap::{Tap, TapError};

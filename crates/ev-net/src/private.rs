@@ -107,8 +107,11 @@ fn open_namespace(link: &std::path::Path, name: &std::path::Path) -> Option<Owne
     (std::fs::read_link(&own_link).ok()? == name).then(|| File::open(own_link).ok()).flatten().map(Into::into)
 }
 
-/// A network namespace belongs to a thread.
-fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+/// Runs work that leaves a namespace. That changes the thread for good.
+///
+/// # Errors
+/// Those of the work, or no thread can be started.
+pub fn on_own_thread<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().spawn_scoped(scope, work)?;
         thread.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))

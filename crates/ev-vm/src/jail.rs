@@ -64,7 +64,7 @@ impl Jail {
 
     /// Without `files`, the host's files stay visible.
     fn create(files: Option<&Files>) -> io::Result<Self> {
-        let build = || {
+        ev_net::on_own_thread(|| {
             let mut flags = UnshareFlags::NEWNET | UnshareFlags::NEWIPC;
             flags.set(UnshareFlags::NEWNS, files.is_some());
             // SAFETY: no descriptor is unshared, and this thread does nothing else.
@@ -76,10 +76,6 @@ impl Jail {
             let namespaces = kinds.into_iter().map(open).collect::<io::Result<_>>()?;
             files.map_or(Ok(()), Files::become_root)?;
             Ok(Self { namespaces })
-        };
-        std::thread::scope(|scope| {
-            let thread = std::thread::Builder::new().spawn_scoped(scope, build)?;
-            thread.join().unwrap_or_else(|_| Err(io::Error::other("a thread has panicked")))
         })
     }
 
@@ -123,7 +119,7 @@ impl Files {
     fn become_root(&self) -> io::Result<()> {
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)?;
         let plain = MountFlags::NOSUID | MountFlags::NODEV;
-        let copies: Vec<_> = COPIED.iter().filter_map(|path| Some((Path::new(path), fs::read(path).ok()?))).collect();
+        let copies: Vec<_> = COPIED.iter().map(Path::new).filter_map(|path| Some((path, content_of(path)?))).collect();
         mount("jail", SITE, "tmpfs", plain, c"mode=755")?;
         let software = SOFTWARE.iter().map(Path::new);
         for path in software.chain(self.readable.iter().map(PathBuf::as_path)) {
@@ -162,6 +158,16 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// `None`: QEMU must do without the file, as it would outside of the jail.
+fn content_of(path: &Path) -> Option<Vec<u8>> {
+    let tell = |error: &io::Error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::warn!(path = %path.display(), %error, "QEMU lacks a file that can't be read");
+        }
+    };
+    fs::read(path).inspect_err(tell).ok()
 }
 
 fn inside(path: &Path) -> PathBuf {
