@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use ev_types::time::EARLIEST_UNIX_MS;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{Deed, Record, hash};
@@ -16,8 +17,6 @@ pub const MONTHS_MAX: usize = 13;
 
 /// No record is noted later than this after its time.
 const LATE_MAX: SignedDuration = SignedDuration::from_hours(24 * 32);
-/// A clock before December 2026 is wrong itself.
-const EARLIEST_UNIX_S: i64 = 1_796_083_200;
 
 /// The trail's files, oldest first.
 pub(crate) fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
@@ -112,7 +111,8 @@ impl Writer {
     /// order, such as `2026-12_1.jsonl`.
     fn bring_back_from_future(&mut self, now: Timestamp) -> io::Result<()> {
         let limit = self.file_of(now.saturating_add(LATE_MAX).unwrap_or(now));
-        if now.as_second() < EARLIEST_UNIX_S || self.newest.as_ref().is_none_or(|newest| *newest <= limit) {
+        let is_clock_wrong = now.as_millisecond() < EARLIEST_UNIX_MS.cast_signed();
+        if is_clock_wrong || self.newest.as_ref().is_none_or(|newest| *newest <= limit) {
             return Ok(());
         }
         let (sound, future): (Vec<PathBuf>, Vec<PathBuf>) =
