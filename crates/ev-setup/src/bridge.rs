@@ -2,8 +2,8 @@
 //!
 //! The bridge gets the interface's MAC address. With another one, a DHCP server would not give it the reserved address.
 
-use std::fs;
 use std::path::Path;
+use std::{fs, io};
 
 /// The program that configures an interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,21 +39,26 @@ sed -i -E -e '/^(auto|allow-hotplug) /{ /\sNAME(\s|$)/{ s/^\S+/auto/; s/\sNAME(\
 
 impl Manager {
     /// Looks at the files of the machine whose root folder this is.
-    #[must_use]
-    pub fn of(root: &Path, interface_index: u32) -> Self {
-        let read =
-            |folder: &str| fs::read_to_string(root.join(format!("{folder}/{interface_index}"))).unwrap_or_default();
-        if read("run/NetworkManager/devices").lines().any(|line| line == "managed=true") {
-            return Self::NetworkManager;
-        }
-        let link = read("run/systemd/netif/links");
-        let Some(file) = link.lines().find_map(|line| line.strip_prefix("NETWORK_FILE=")) else {
-            return Self::Ifupdown;
+    ///
+    /// # Errors
+    /// A manager's file exists, but can't be read. The commands for another manager could take the host off the network.
+    pub fn of(root: &Path, interface_index: u32) -> io::Result<Self> {
+        let read = |folder: &str| {
+            let path = root.join(format!("{folder}/{interface_index}"));
+            fs::read_to_string(&path).or_else(|error| match error.kind() {
+                io::ErrorKind::NotFound => Ok(String::new()),
+                kind => Err(io::Error::new(kind, format!("cannot read {}: {error}", path.display()))),
+            })
         };
-        match file.strip_prefix("/run/systemd/network/10-netplan-").and_then(|name| name.strip_suffix(".network")) {
-            Some(name) => Self::Netplan(name.to_owned()),
-            None => Self::Networkd(file.to_owned()),
+        if read("run/NetworkManager/devices")?.lines().any(|line| line == "managed=true") {
+            return Ok(Self::NetworkManager);
         }
+        let link = read("run/systemd/netif/links")?;
+        let Some(file) = link.lines().find_map(|line| line.strip_prefix("NETWORK_FILE=")) else {
+            return Ok(Self::Ifupdown);
+        };
+        let name = file.strip_prefix("/run/systemd/network/10-netplan-").and_then(|name| name.strip_suffix(".network"));
+        Ok(name.map_or_else(|| Self::Networkd(file.to_owned()), |name| Self::Netplan(name.to_owned())))
     }
 
     /// One command in each line, for root's shell.
@@ -67,5 +72,18 @@ impl Manager {
         };
         let text = template.replace(" MAC", " $(cat /sys/class/net/NAME/address)");
         text.replace("NAME", interface).replace("SOURCE", source)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_cannot_be_read_does_not_mean_ifupdown() {
+        let root = tempfile::tempdir().unwrap();
+        assert_eq!(Manager::of(root.path(), 2).unwrap(), Manager::Ifupdown);
+        fs::create_dir_all(root.path().join("run/systemd/netif/links/2")).unwrap();
+        assert!(Manager::of(root.path(), 2).unwrap_err().to_string().contains("netif/links/2"));
     }
 }

@@ -21,6 +21,8 @@ pub struct Interface {
     pub is_dynamic: bool,
     /// The bridge, bond or VLAN that is built on this interface.
     pub used_by: Option<String>,
+    /// It is a bond or a VLAN.
+    pub is_stacked: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -149,6 +151,7 @@ fn parse(json: &str, default_routes: &str) -> io::Result<Vec<Interface>> {
             addresses: lasting.iter().filter_map(|own| IpNet::new(own.local?, own.prefixlen).ok()).collect(),
             has_default_route: routes.windows(2).any(|words| words[0] == "dev" && words[1] == one.ifname),
             is_dynamic: lasting.first().is_some_and(|own| own.dynamic),
+            is_stacked: matches!(one.linkinfo.info_kind.as_str(), "bond" | "vlan"),
             used_by: one.master.clone().or_else(|| child.map(|child| child.ifname.clone())),
         }
     };

@@ -48,7 +48,7 @@ fn keeps_its_address(service: &str, configure: [&str; 2]) {
         wait_for_address(&machine, "mgmt");
 
         let index = machine.ok("cat /sys/class/net/mgmt/ifindex").parse().expect("a number");
-        machine.ok(&format!("set -e\n{}", Manager::of(&machine.root(), index).commands("mgmt")));
+        machine.ok(&format!("set -e\n{}", Manager::of(&machine.root(), index).unwrap().commands("mgmt")));
         boot_again(&lab, &mut machine);
         wait_for_address(&machine, "br0");
         assert_eq!(machine.ok("cat /sys/class/net/br0/address"), mac);

@@ -278,7 +278,7 @@ impl Setup<'_> {
                 Failure::local("evd must restart, and VMs would pause because the pool has no third vote").hint(hint)
             );
         }
-        self.apply(changes::for_settings(&new, &survey.interfaces)).await?;
+        self.apply(changes::for_settings(&new, &survey.interfaces)?).await?;
         // The summary names links that the pool has not learned in time.
         let is_known =
             |host: &HostView| host.name == new.name && host.addresses.len() == 1 + new.private_addresses.len();

@@ -10,6 +10,7 @@ use ev_api::client::ClientError;
 use ev_api::pool::{PoolCreate, PoolJoin, QuorumAdd, Role};
 use ev_api::routes::{AddQuorumServer, CreatePool, InviteUser, JoinPool, SetUser};
 use ev_api::user::{RoleOn, UserSet};
+use ev_setup::bridge::Manager;
 use ev_setup::interfaces::{self, Interface};
 
 use super::dialog::say;
@@ -50,27 +51,27 @@ impl Change {
     }
 }
 
-/// Whether NetworkManager configures the interface.
-pub fn has_network_manager(interface: &Interface) -> bool {
-    ev_setup::bridge::Manager::of(std::path::Path::new("/"), interface.index)
-        == ev_setup::bridge::Manager::NetworkManager
-}
-
 /// The changes that put new settings into effect.
-pub fn for_settings(settings: &Settings, all: &[Interface]) -> Vec<Change> {
+pub fn for_settings(settings: &Settings, all: &[Interface]) -> Result<Vec<Change>, Failure> {
     let is_taken = |name: &str| settings.uplink() == Some(name) || settings.private_interfaces.contains_key(name);
     // NetworkManager would try DHCP on these interfaces again and again, and reset them each time.
-    let managed = all.iter().filter(|one| is_taken(&one.name) && one.is_unused() && has_network_manager(one));
+    let mut managed = Vec::new();
+    for one in all.iter().filter(|one| is_taken(&one.name) && one.is_unused()) {
+        let manager = Manager::of(std::path::Path::new("/"), one.index);
+        if manager.map_err(|error| Failure::local(error.to_string()))? == Manager::NetworkManager {
+            managed.push(one);
+        }
+    }
     let release = |one: &Interface| Change::Write {
         path: format!("/etc/NetworkManager/conf.d/evenkeel-{}.conf", one.name),
         text: format!("[keyfile]\nunmanaged-devices+=interface-name:{}\n", one.name),
     };
-    let mut changes: Vec<Change> = managed.map(release).collect();
+    let mut changes: Vec<Change> = managed.into_iter().map(release).collect();
     if !changes.is_empty() {
         changes.push(Change::ReloadNetworkManager);
     }
     changes.extend([Change::Write { path: PATH.to_owned(), text: settings.text() }, Change::StartDaemon]);
-    changes
+    Ok(changes)
 }
 
 /// Replaces a file durably and in one step.

@@ -82,7 +82,7 @@ impl Setup<'_> {
             Ok(Some(name.to_owned()))
         })?;
         let new = new.with_links(&links).with_uplink(uplink);
-        Ok(if old == Some(&new) { Vec::new() } else { changes::for_settings(&new, &survey.interfaces) })
+        if old == Some(&new) { Ok(Vec::new()) } else { changes::for_settings(&new, &survey.interfaces) }
     }
 
     fn choose_management(&self, old: Option<&Settings>, member: Option<IpAddr>) -> Result<IpAddr, Failure> {

@@ -121,22 +121,39 @@ fn uplink(host: &HostView, all: &[Interface]) -> Option<String> {
         (None, Some(Interface { name: free, .. })) => {
             format!("Connect {free} with a switch, then run: ev network-set vm --uplink {}:{free}", host.name)
         }
-        (None, None) if is_stacked(name) => format!(
-            "This host has no free network adapter. In the system's network configuration, move its address from {name} to a bridge br0.\n\
-             Give the bridge the MAC address of {name}. Then run: ev network-add lan --bridge br0 --uplink {name}"
-        ),
-        (None, None) => format!(
-            "This host has no free network adapter, so its VMs must share {name} through a bridge.\n\
-             Making the bridge can cut off your connection, so be near the machine's own keyboard. Run as root:\n\n{}\n\n\
-             Then restart the machine, and run: ev network-add lan --bridge br0 --uplink {name}",
-            Manager::of(Path::new("/"), management.index).commands(name)
-        ),
+        (None, None) => shared_adapter(management, Manager::of(Path::new("/"), management.index)),
     };
     Some(format!("An uplink, so that other machines reach the VMs. {how}"))
 }
 
-/// Whether the interface is a bond or a VLAN. The commands for a bridge would break its configuration.
-fn is_stacked(interface: &str) -> bool {
-    let facts = std::fs::read_to_string(format!("/sys/class/net/{interface}/uevent")).unwrap_or_default();
-    facts.lines().any(|line| matches!(line, "DEVTYPE=bond" | "DEVTYPE=vlan"))
+/// Says how VMs share the host's only adapter. The commands would break the configuration of a bond or a VLAN.
+fn shared_adapter(management: &Interface, manager: std::io::Result<Manager>) -> String {
+    let name = &management.name;
+    match manager {
+        Ok(manager) if !management.is_stacked => format!(
+            "This host has no free network adapter, so its VMs must share {name} through a bridge.\n\
+             Making the bridge can cut off your connection, so be near the machine's own keyboard. Run as root:\n\n{}\n\n\
+             Then restart the machine, and run: ev network-add lan --bridge br0 --uplink {name}",
+            manager.commands(name)
+        ),
+        Ok(_) | Err(_) => format!(
+            "This host has no free network adapter. In the system's network configuration, move its address from {name} to a bridge br0.\n\
+             Give the bridge the MAC address of {name}. Then run: ev network-add lan --bridge br0 --uplink {name}"
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_printed_only_for_a_plain_adapter_with_a_known_manager() {
+        let plain = Interface { name: "eno1".to_owned(), ..Interface::default() };
+        let bond = Interface { is_stacked: true, ..plain.clone() };
+        let has_commands = |one, manager| shared_adapter(one, manager).contains("bridge_ports eno1");
+        assert!(has_commands(&plain, Ok(Manager::Ifupdown)));
+        assert!(!has_commands(&bond, Ok(Manager::Ifupdown)));
+        assert!(!has_commands(&plain, Err(std::io::ErrorKind::PermissionDenied.into())));
+    }
 }
