@@ -15,15 +15,25 @@ const CAUSES_MAX: usize = 10;
 #[derive(Debug, Clone)]
 pub struct Guest {
     pub name: String,
-    pub is_wanted: bool,
+    pub desired: DesiredState,
     pub power: PowerState,
     pub health: Health,
 }
 
 impl From<VmView> for Guest {
     fn from(vm: VmView) -> Self {
-        let is_wanted = !matches!(vm.desired, DesiredState::Shutdown | DesiredState::ForceOff);
-        Self { name: vm.name, is_wanted, power: vm.power, health: vm.health }
+        Self { name: vm.name, desired: vm.desired, power: vm.power, health: vm.health }
+    }
+}
+
+impl Guest {
+    fn is_wanted(&self) -> bool {
+        !matches!(self.desired, DesiredState::Shutdown | DesiredState::ForceOff)
+    }
+
+    /// It can still run, and can ignore the request.
+    fn must_reboot(&self) -> bool {
+        self.power == PowerState::Stopping && self.desired != DesiredState::Running
     }
 }
 
@@ -79,7 +89,7 @@ impl Present {
 }
 
 fn sentence(guests: &[Guest]) -> String {
-    let wanted: Vec<&Guest> = guests.iter().filter(|guest| guest.is_wanted).collect();
+    let wanted: Vec<&Guest> = guests.iter().filter(|guest| guest.is_wanted()).collect();
     let say = |fits: fn(&Guest) -> bool, [one, many]: [&str; 2]| {
         let names: Vec<&str> = wanted.iter().filter(|guest| fits(guest)).map(|guest| guest.name.as_str()).collect();
         match names[..] {
@@ -96,9 +106,12 @@ fn sentence(guests: &[Guest]) -> String {
         say(|guest| guest.power == PowerState::Unknown, ["is in an unknown state", "are in an unknown state"]);
     // A guest that has ended, and must run, waits for its next start.
     let starting = say(
-        |guest| matches!(guest.power, PowerState::Off | PowerState::Starting | PowerState::Stopping),
+        |guest| {
+            matches!(guest.power, PowerState::Off | PowerState::Starting | PowerState::Stopping) && !guest.must_reboot()
+        },
         ["does not run yet", "do not run yet"],
     );
+    let rebooting = say(Guest::must_reboot, ["is asked to reboot", "are asked to reboot"]);
     let weak = say(
         |guest| guest.power == PowerState::Running && guest.health != Health::Good,
         ["is less protected than promised", "are less protected than promised"],
@@ -112,7 +125,7 @@ fn sentence(guests: &[Guest]) -> String {
     if wanted.iter().all(|guest| guest.power == PowerState::Running) {
         return format!("{all_run} {}", weak.as_deref().unwrap_or(promise));
     }
-    [down, unknown, starting, weak].into_iter().flatten().collect::<Vec<_>>().join(" ")
+    [down, unknown, starting, rebooting, weak].into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
 
 #[cfg(test)]
@@ -124,7 +137,7 @@ mod tests {
         let say = |states: &[(PowerState, Health)]| {
             let guest = |(&(power, health), name): (&(PowerState, Health), char)| Guest {
                 name: name.to_string(),
-                is_wanted: true,
+                desired: DesiredState::Running,
                 power,
                 health,
             };
@@ -135,6 +148,9 @@ mod tests {
         assert_eq!(say(&[(PowerState::Running, Health::Degraded)]), "a runs. a is less protected than promised.");
         assert_eq!(say(&[paused, good, paused]), "a and c are paused.");
         assert_eq!(say(&[(PowerState::Stopping, Health::Good)]), "a does not run yet.");
+        let (name, power) = ("a".to_owned(), PowerState::Stopping);
+        let rebooting = Guest { name, desired: DesiredState::Reboot, power, health: Health::Good };
+        assert_eq!(sentence(&[rebooting]), "a is asked to reboot.");
         assert_eq!(say(&[(PowerState::Unknown, Health::Down); 4]), "4 VMs are in an unknown state.");
     }
 }
