@@ -9,10 +9,12 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::run::{quiet, target};
 
+/// The list that `InRelease` has signed, while both files are replaced.
+const EARLIER_LIST: &str = "Packages.earlier";
 const TRIAL_KEY: &str = "Evenkeel trial repository";
 /// `packaging/apt` lets hosts take only these from the repository.
 const OWN_PACKAGES: [&str; 2] = ["evenkeel", "evenkeel-quorum"];
@@ -95,16 +97,20 @@ impl Repository {
             return Ok(String::new());
         }
         let (list, text) = (private.join("Packages"), private.join("Release"));
-        fs::copy(folder.join("Packages"), &list).context("reading Packages")?;
         let mut verify = self.gpg();
         verify.args(["--status-fd", "1", "--output"]).arg(&text).arg("--verify").arg(folder.join("InRelease"));
         let (status, own) = (quiet(&mut verify)?, self.fingerprint()?);
         let is_own = |line: &str| line.starts_with("[GNUPG:] VALIDSIG ") && line.ends_with(&own);
         ensure!(status.lines().any(is_own), "another key has signed InRelease");
-        let sum = quiet(Command::new("sha256sum").arg("Packages").current_dir(private))?;
-        let names_it = |line: &str| line.split_whitespace().step_by(2).eq(sum.split_whitespace());
-        ensure!(fs::read_to_string(text)?.lines().any(names_it), "Packages was changed after it was signed");
-        Ok(fs::read_to_string(list)?)
+        let release = fs::read_to_string(text)?;
+        for name in ["Packages", EARLIER_LIST].into_iter().filter(|name| folder.join(name).exists()) {
+            fs::copy(folder.join(name), &list).with_context(|| format!("reading {name}"))?;
+            let sum = quiet(Command::new("sha256sum").arg("Packages").current_dir(private))?;
+            if release.lines().any(|line| line.split_whitespace().step_by(2).eq(sum.split_whitespace())) {
+                return Ok(fs::read_to_string(list)?);
+            }
+        }
+        bail!("Packages was changed after it was signed")
     }
 
     /// Returns the folder.
@@ -127,9 +133,11 @@ impl Repository {
         index(new.path())?;
         fs::write(new.path().join("Packages"), merged(&earlier, &fs::read_to_string(new.path().join("Packages"))?))?;
         self.sign(new.path())?;
+        publish(&folder.join(EARLIER_LIST), earlier.as_bytes())?;
         for name in names {
             publish(&folder.join(&name), &fs::read(new.path().join(&name))?)?;
         }
+        fs::remove_file(folder.join(EARLIER_LIST))?;
         publish(&folder.join("evenkeel.sources"), self.source(&folder)?.as_bytes())?;
         eprintln!("The fingerprint of the repository's key is {}", self.fingerprint()?);
         Ok(folder)

@@ -61,6 +61,20 @@ fn packages_that_somebody_has_put_into_the_folder_are_not_signed() {
 }
 
 #[test]
+fn a_run_that_was_cut_off_before_the_signature_is_repeated() {
+    let site = Site::new();
+    let folder = site.add("evenkeel", "1").unwrap();
+    // Nothing can replace a folder, so the run ends halfway. The list is then replaced as that run would have done.
+    let blocked = folder.join("evenkeel_3_all.deb");
+    fs::create_dir(&blocked).unwrap();
+    site.add("evenkeel", "3").unwrap_err();
+    fs::remove_dir(blocked).unwrap();
+    fs::write(folder.join("Packages"), "Package: evenkeel\nFilename: ./evenkeel_3_all.deb\n").unwrap();
+    site.add("evenkeel", "2").unwrap();
+    assert_eq!(site.listed(), ["evenkeel_1_all.deb", "evenkeel_2_all.deb"]);
+}
+
+#[test]
 fn apt_takes_only_our_packages_from_the_repository() {
     let site = Site::new();
     let built = [("evenkeel", "1"), ("libc6", "99")].map(|(name, version)| site.package("built", name, version));
