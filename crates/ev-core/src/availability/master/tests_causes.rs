@@ -7,13 +7,15 @@ use super::tests::{at, report, since};
 use super::{Master, Path};
 use crate::authority::AuthorityChange;
 use crate::forecast::{After, Failure, Now};
-use crate::ids::HostId;
+use crate::ids::{Generation, HostId};
 use crate::mirror::Trouble;
 use crate::pool::fixtures::{H1, H2, QUORUM, disk_id, member, protect, protected, upgraded, vm_id};
 use crate::pool::{Alert, AlertKind, Causes, Command, MemberKind, PoolState, Story};
 use crate::replica_place::{GivenReplica, ReplicaPlace};
 use crate::report::{AmReport, DiskReport, EndCause, GuestState, ReplicaState};
-use crate::troubles::{Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, HostTroubles, PARTNER_SILENT, PathFault};
+use crate::troubles::{
+    Answered, BadPath, DiskFault, DoubtfulDrive, EMULATED, Firewall, HostTroubles, PARTNER_SILENT, PathFault,
+};
 use crate::vm::Desired;
 
 /// Two VMs at Level 2 run on h1. h2 is pool master, and all that it proposes is committed.
@@ -192,6 +194,44 @@ fn a_host_without_kvm_is_one_warning() {
     site.pass(1);
     assert_eq!(site.titles(), ["h1 has no KVM"]);
     assert_eq!(site.state.alerts.values().filter(|alert| alert.severity > crate::pool::Severity::Info).count(), 1);
+}
+
+#[test]
+fn the_death_of_a_host_gives_no_all_clear_for_its_faults() {
+    let mut site = Site::new();
+    let accelerate = |site: &mut Site, by: &str| site.state.members.get_mut(&H1).unwrap().cpu.accelerator = by.into();
+    let firewall = Some(Firewall { why: "a rule drops them".to_owned(), repair: "remove it".to_owned() });
+    accelerate(&mut site, "tcg");
+    site.report(H1, EMULATED);
+    site.master.host_troubles(H1, HostTroubles { firewall, ..HostTroubles::default() });
+    site.pass(1);
+    let faults = site.titles();
+    site.beating.clear();
+    site.reporting.remove(&H1);
+    site.pass(30);
+    assert!(faults.len() == 2 && faults.iter().all(|title| site.titles().contains(title)), "{:?}", site.titles());
+    accelerate(&mut site, "kvm");
+    site.beating.push(H1);
+    site.master.host_troubles(H1, HostTroubles::default());
+    site.pass(5);
+    assert!(!faults.iter().any(|title| site.titles().contains(title)), "{:?}", site.titles());
+}
+
+#[test]
+fn the_alert_of_a_guest_that_ends_again_and_again_stays_during_its_next_start() {
+    let mut site = Site::new();
+    site.reporting.clear();
+    let mut fails_after = |guest: fn(Generation) -> GuestState| {
+        let host = site.state.record(1).active.unwrap();
+        let told = report(&site.state, 1, host, guest(since(&site.state, 1)));
+        site.master.report(at(site.now_ms), told, &site.state);
+        site.pass(1);
+        site.titles().iter().any(|title| title.ends_with("ends again and again"))
+    };
+    let crash = |since| GuestState::Ended { since, cause: EndCause::Crashed("no".to_owned()), clean: true };
+    assert!((0..60).any(|_| fails_after(crash)));
+    assert!(fails_after(|since| GuestState::Starting { since }));
+    assert!(!fails_after(|since| GuestState::Running { since }));
 }
 
 #[test]

@@ -25,8 +25,13 @@ pub(super) fn add(view: View<'_>, wanted: &mut Wanted) {
     for host in state.hosts().filter(is_doubled) {
         wanted.add(&host.name, AlertKind::HostRunsTwice { host: host.id });
     }
+    for host in state.hosts() {
+        // A host that is away raises no new alert. But its absence cures nothing.
+        let mut found = Wanted { unix_ms: wanted.unix_ms, alerts: BTreeMap::new() };
+        alerts_of_own_trials(view, host, &mut found);
+        wanted.keep(found.alerts.iter().filter(|(key, _)| is_alive(host.id) || state.alerts.contains_key(*key)));
+    }
     for host in state.hosts().filter(|host| is_alive(host.id)) {
-        alerts_of_own_trials(view, host, wanted);
         let reports = |vm: &Vm, on: HostId, about: About| {
             let report = view.reports.last(vm.id, on).filter(|(at, _)| view.now.since(*at) < REPORT_FRESH);
             report.is_some_and(|(_, report)| report.troubles.iter().any(|trouble| About::of(trouble) == about))
@@ -70,6 +75,9 @@ fn alerts_of_drives(view: View<'_>, wanted: &mut Wanted) {
 }
 
 fn alerts_of_own_trials(view: View<'_>, host: &Member, wanted: &mut Wanted) {
+    if host.cpu.accelerator != "kvm" && view.state.vms_on(host.id).next().is_some() {
+        wanted.keep(view.state.alerts_where(|kind| *kind == AlertKind::GuestsEmulated { host: host.id }));
+    }
     let Some(troubles) = view.findings.troubles().get(&host.id) else {
         return wanted.keep(view.state.alerts_where(|kind| match kind {
             AlertKind::FirewallDropsFrames { host: of, .. }
