@@ -354,7 +354,14 @@ impl<'a> After<'a> {
         let is_whole = |other: &&HostId| {
             **other != host && self.now.online.contains(*other) && vm.authority.holds_all_good(**other)
         };
+        // From the first checkpoint on, the other replica is behind the guest. Only the guest's memory there would fit it.
+        let record = &vm.authority;
+        let runs_here = record.active == Some(host) && record.power != Power::Off;
+        let can_be_ahead = runs_here && vm.sends_memory() && record.memory.is_none();
         match vm.hosts.iter().find(is_whole) {
+            Some(other) if can_be_ahead => {
+                (Fate::Restarts, format!("{} has its disks, but not its memory", self.name(*other)), until)
+            }
             Some(other) => (Fate::Continues, format!("{} serves its disks", self.name(*other)), until),
             None => (Fate::Stops, "no other host has the newest state of its disks".to_owned(), until),
         }

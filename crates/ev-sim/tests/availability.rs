@@ -9,6 +9,7 @@
 //! | the lease counts from the answer's arrival instead of the asking | two open gates |
 //! | a lease is granted while a takeover may yet be committed | two open gates |
 //! | a proposal that was not answered is taken for lost | two open gates |
+//! | a host needs no lease as soon as it proposes to lose the other replica | acts without a lease against the record |
 //! | the last host needs no lease although it has proposed a good replica | no lease under a record with a standby |
 //! | it keeps its note after that proposal, or trusts the first record that it hears | the same, in the model check |
 //! | the durable marker is ignored | a second start under one record |

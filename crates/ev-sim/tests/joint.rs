@@ -1,7 +1,8 @@
 //! Ten thousand schedules of faults for checkpoints, mirror and authority together. `EVENKEEL_SEED=n` runs one, `EVENKEEL_TRACE=1` tells
 //! what happens in it, `EVENKEEL_SCHEDULES=n` runs so many.
 
-use ev_sim::joint::{Summary, run};
+use ev_core::forecast::Fate;
+use ev_sim::joint::{Summary, forecast, run};
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
 #[test]
@@ -22,4 +23,14 @@ fn nothing_that_was_seen_is_undone_and_memory_and_disk_belong_together() {
         assert!(failed_disks > schedules / 10, "the faults do not bite: {total:?}");
         assert!(confirmed > 20 * schedules && seen > 20 * schedules, "the guest does too little: {total:?}");
     }
+}
+
+#[test]
+fn no_forecast_for_a_failed_storage_promises_too_much() {
+    let mut fates = Vec::new();
+    for_each_seed(schedules(1_000), |seed| fates.extend(forecast(seed)));
+    let count = |fate| fates.iter().filter(|said| **said == fate).count();
+    let (continues, stops) = (count(Fate::Continues), count(Fate::Stops));
+    println!("{continues} continue, {} restart and {stops} stop", count(Fate::Restarts));
+    assert!(!all_are_run() || (continues > fates.len() / 2 && stops > fates.len() / 50), "too little is tried");
 }

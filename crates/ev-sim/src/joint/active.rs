@@ -192,7 +192,10 @@ impl World {
                 self.let_out(index);
             }
             Action::Propose(Proposal::StandbyHolds) => self.later(index, KeeperEvent::MemoryHeld { host }),
-            Action::Propose(Proposal::StandbyLost) => self.later(index, KeeperEvent::StandbyLost { host }),
+            Action::Propose(Proposal::StandbyLost) => {
+                self.look_at_disk(index);
+                self.later(index, KeeperEvent::StandbyLost { host });
+            }
             Action::End => {
                 am.session = None;
                 am.filled_at = None;

@@ -23,6 +23,7 @@ mod active;
 mod closing;
 mod disk;
 mod failing;
+mod forecast;
 mod glue;
 mod guest;
 mod host;
@@ -31,4 +32,5 @@ mod run;
 mod standby;
 mod world;
 
+pub use forecast::forecast;
 pub use run::{Summary, run};

@@ -15,7 +15,7 @@ use crate::availability::world::VM;
 const FAULTS_MS: u64 = 12_000;
 const CALM_MS: u64 = 16_000;
 /// A guest that tells nothing for so long is not seen.
-const UNSEEN_MS: u64 = 2_000;
+pub(super) const UNSEEN_MS: u64 = 2_000;
 
 /// What a run came to.
 #[derive(Debug, Clone, Copy, Default)]
@@ -81,7 +81,7 @@ pub fn run(seed: u64) -> Summary {
 }
 
 impl World {
-    fn step(&mut self) {
+    pub(super) fn step(&mut self) {
         self.elect();
         self.deliver();
         self.tend_link();
@@ -234,7 +234,7 @@ impl World {
         }
     }
 
-    fn revive(&mut self, index: usize) {
+    pub(super) fn revive(&mut self, index: usize) {
         match self.nodes[index].life {
             Life::Up => {}
             Life::Frozen => {
