@@ -51,6 +51,21 @@ async fn the_dead_masters_place_is_taken_and_it_comes_back_as_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_stands_back_votes_but_does_not_lead() {
+    let pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    let (first, node) = pool.master().await;
+    node.stand_back(true);
+    let (second, master) = pool.master_where(|id| id != first).await;
+    pool.cut(second, 3);
+    pool.note(&master, "with its vote").await;
+    node.stand_back(false);
+    pool.heal();
+    pool.cut(second, first);
+    pool.cut(second, 3);
+    pool.master_where(|id| id == first).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_members_down_and_up_again_lose_nothing() {
     let mut pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
     pool.note(&pool.master().await.1, "kept").await;
