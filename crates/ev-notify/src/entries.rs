@@ -78,7 +78,7 @@ mod tests {
             &[
                 event(1, Some(1), "db01", continued),
                 event(2, Some(1), "beta", EventKind::AlertBegan { alert: AlertKind::HostDown { host: MemberId(2) } }),
-                event(3, None, "web01", EventKind::VmEnded { clean: false }),
+                event(3, None, "web01", EventKind::VmEnded { clean: false, by_guest: false }),
                 without_redundancy(4, "db01"),
                 without_redundancy(5, "db02"),
             ],

@@ -136,12 +136,17 @@ pub enum AuthorityChange {
     HandOver { host: HostId },
     /// The active host has ended its checkpoints. Nobody holds the guest's memory, and all replicas stay good.
     MemoryReleased,
+    /// Like `StandbyLost`, but nothing is wrong: the guest has ended, and `host` lacks what it wrote after its last checkpoint.
+    StandbyBehind { host: HostId },
 }
 
 impl AuthorityChange {
     /// The feature level that the pool must have.
     #[must_use]
     pub fn needs(&self) -> FeatureLevel {
+        if matches!(self, Self::StandbyBehind { .. }) {
+            return FeatureLevel::PLANNED_EVENTS;
+        }
         let closes = matches!(self, Self::HandOver { .. } | Self::MemoryReleased);
         if closes { FeatureLevel::CLOSED_SESSIONS } else { FeatureLevel::FIRST }
     }

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ev_core::authority::AuthorityChange;
 use ev_core::availability::keeper::{Action, Gate as GateState, Role, in_order};
+use ev_core::features::FeatureLevel;
 use ev_core::flushes::LEVEL3_PART;
 use ev_core::ids::Generation;
 use ev_core::report::EndCause;
@@ -53,6 +55,7 @@ impl Am {
                 Action::ForgetLastHost => may_propose = self.forget_last_host(),
                 Action::Propose { .. } if !may_propose => {}
                 Action::Propose { seen, change } => {
+                    let change = self.with_its_reason(change);
                     tracing::info!(%seen, ?change, "asking for a change of the record");
                     if !self.master.propose(self.config.vm_id, seen, change) {
                         tracing::warn!("too many proposals wait; this one will be made again");
@@ -65,6 +68,19 @@ impl Am {
             }
         }
         Stay::Yes
+    }
+
+    /// The last writes of a guest that has ended are in no checkpoint. The standby is dropped for them, which needs no warning.
+    fn with_its_reason(&self, change: AuthorityChange) -> AuthorityChange {
+        let is_expected = !self.part.has_guest() && self.config.features >= FeatureLevel::PLANNED_EVENTS;
+        match change {
+            AuthorityChange::ReplicaLost { host, .. } | AuthorityChange::StandbyLost { host }
+                if is_expected && self.vm().authority.memory == Some(host) =>
+            {
+                AuthorityChange::StandbyBehind { host }
+            }
+            other => other,
+        }
     }
 
     fn with_guest(&self, order: impl FnOnce(&RunningGuest)) {

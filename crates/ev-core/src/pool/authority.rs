@@ -16,7 +16,7 @@
 //!   None ───────────────────────────────► Some(host) ── Continue{host}: active, and the only good replicas
 //!    ▲                                        │
 //!    └────────────────────────────────────────┘
-//!      StandbyLost, ReplicaLost of that host: memory and replicas at once; Start, Ended
+//!      StandbyLost, StandbyBehind, ReplicaLost of that host: memory and replicas at once; Start, Ended
 //!      MemoryReleased, HandOver: the active host has made both replicas alike, so both stay good
 //! ```
 //!
@@ -40,7 +40,9 @@ pub(super) fn changed(vm: &Vm, change: &AuthorityChange, wants_takeover: bool) -
     match *change {
         AuthorityChange::ReplicaLost { disk, host } => lose(&mut record, disk, host)?,
         AuthorityChange::MemoryHeld { host } => hold_memory(vm, &mut record, host)?,
-        AuthorityChange::StandbyLost { host } => lose_standby(&mut record, host)?,
+        AuthorityChange::StandbyLost { host } | AuthorityChange::StandbyBehind { host } => {
+            lose_standby(&mut record, host)?;
+        }
         AuthorityChange::Continue { host } => go_on(&mut record, host, wants_takeover)?,
         // The move was cancelled.
         AuthorityChange::HandOver { .. } if vm.moving.is_none() => return Err(Refusal::NotDesired),

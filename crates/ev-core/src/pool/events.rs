@@ -323,8 +323,11 @@ impl PoolState {
             AuthorityChange::MemoryHeld { host } => EventKind::MemoryHeld { host: name(*host) },
             AuthorityChange::StandbyLost { host } => EventKind::StandbyLost { host: name(*host) },
             AuthorityChange::Revert { host } => EventKind::VmReverted { host: name(*host) },
-            AuthorityChange::Ended { clean } => EventKind::VmEnded { clean: *clean },
-            AuthorityChange::MemoryReleased => return None,
+            AuthorityChange::Ended { clean } => {
+                let by_guest = *clean && !vm.desired.is_off() && self.features >= FeatureLevel::PLANNED_EVENTS;
+                EventKind::VmEnded { clean: *clean, by_guest }
+            }
+            AuthorityChange::MemoryReleased | AuthorityChange::StandbyBehind { .. } => return None,
         })
     }
 

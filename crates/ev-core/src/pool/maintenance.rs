@@ -204,6 +204,7 @@ impl PoolState {
             AuthorityChange::Ended { .. }
             | AuthorityChange::Revert { .. }
             | AuthorityChange::MemoryReleased
+            | AuthorityChange::StandbyBehind { .. }
             | AuthorityChange::ReplicaLost { .. }
             | AuthorityChange::StandbyLost { .. } => return Ok(()),
         };

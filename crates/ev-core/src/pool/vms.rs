@@ -334,6 +334,7 @@ impl PoolState {
             | AuthorityChange::Continue { .. }
             | AuthorityChange::HandOver { .. }
             | AuthorityChange::MemoryReleased
+            | AuthorityChange::StandbyBehind { .. }
             | AuthorityChange::ReplicaGood { .. } => {}
         }
         Ok(Outcome::Authority(vm.authority.clone()))

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use ev_api::event::{AlertView, EventView};
+use ev_api::vm::{PowerState, VmView};
 use ev_failpoint::Step;
-use ev_tests::{System, TestLab};
+use ev_tests::{System, TestLab, TinyGuest, TinyImage, eventually, in_client};
 
 use super::steps::until_reached;
 use crate::firmware::another_boot;
@@ -59,4 +60,23 @@ fn a_vm_that_is_forced_to_reboot_while_its_host_dies_starts_at_the_first_attempt
     let starts = since.iter().filter(|event| event.kind.as_deref() == Some("vm-started")).count();
     assert_eq!(starts, 1, "{since:#?}");
     load.stop();
+}
+
+#[test]
+fn a_guest_that_reboots_or_switches_itself_off_causes_no_warning() {
+    let lab = TestLab::up(2, 1);
+    let (system, load) = System::tiny_with_writes(&lab);
+    let before = system.protected("h1");
+    let first = system.pool.newest_event("h1");
+    system.reboot_guest();
+    system.protected_anew("h1", &before);
+    load.wait_for_more(20, BACK);
+    // The guest is gone before it can answer.
+    let connect = || TinyGuest::connect(TinyImage::ADDRESS);
+    in_client(&lab, || drop(eventually("the guest to be reached", BACK, connect).call("poweroff")));
+    let is_over = |vm: &VmView| vm.power == PowerState::Off && vm.standby.is_some();
+    system.pool.wait_vm("h1", system.vm, "the guest to be off, with two good replicas", BACK, is_over);
+    let warnings = system.pool.warnings_after("h1", first);
+    assert!(warnings.is_empty(), "{warnings:#?}");
+    assert!(system.pool.ok("h1", &["event-list"]).contains("has switched itself off"));
 }

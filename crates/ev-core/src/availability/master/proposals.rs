@@ -112,6 +112,7 @@ impl Proposals {
             | AuthorityChange::MemoryHeld { .. }
             | AuthorityChange::HandOver { .. }
             | AuthorityChange::MemoryReleased
+            | AuthorityChange::StandbyBehind { .. }
             | AuthorityChange::StandbyLost { .. } => "change its record".to_owned(),
         };
         Some(AlertKind::VmStuck { vm, tried, why: refused.why.to_string() })

@@ -110,7 +110,9 @@ impl Before<'_> {
             | AuthorityChange::Continue { host }
             | AuthorityChange::HandOver { host } => self.of_start(vm, host),
             AuthorityChange::Ended { .. } => self.of_maintenance(*id),
-            AuthorityChange::Revert { .. } | AuthorityChange::MemoryReleased => None,
+            AuthorityChange::Revert { .. }
+            | AuthorityChange::MemoryReleased
+            | AuthorityChange::StandbyBehind { .. } => None,
         }
     }
 

@@ -159,8 +159,12 @@ pub enum EventKind {
     VmMoved { host: String, from: String },
     #[display("its disks were restored to the older state on {host}. All later writes are lost")]
     VmReverted { host: String },
-    #[display("{}", if *clean { "ended" } else { "ended without a clean shutdown" })]
-    VmEnded { clean: bool },
+    #[display("{}", if *by_guest { "has switched itself off" } else if *clean { "ended" } else { "ended without a clean shutdown" })]
+    VmEnded {
+        clean: bool,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        by_guest: bool,
+    },
     #[display("the guest rebooted itself")]
     GuestRebooted,
     #[display("the guest hung, and its watchdog restarts it")]
@@ -235,7 +239,7 @@ impl EventKind {
             | Self::GuestHung
             | Self::VmContinued { .. }
             | Self::VmReverted { .. }
-            | Self::VmEnded { clean: false }
+            | Self::VmEnded { clean: false, .. }
             | Self::JobFailed { .. }
             | Self::ReceiverCutOff { .. }
             | Self::SnapshotLost { .. }
