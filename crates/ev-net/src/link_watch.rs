@@ -111,6 +111,8 @@ fn apply(sender: &watch::Sender<States>, payload: NetlinkPayload<RouteNetlinkMes
         RouteNetlinkMessage::NewLink(link) | RouteNetlinkMessage::DelLink(link) if !own(link) => false,
         RouteNetlinkMessage::NewLink(link) => {
             let Some(name) = link_name(link) else { return false };
+            // The interface can have had another name.
+            states.retain(|earlier, known| known.index != link.header.index || *earlier == name);
             states.insert(name, watched(link)) != Some(watched(link))
         }
         RouteNetlinkMessage::DelLink(link) => link_name(link).is_some_and(|name| states.remove(&name).is_some()),

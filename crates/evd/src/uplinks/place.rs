@@ -64,6 +64,10 @@ pub struct Place {
     /// Another interface in the bridge that can lead to a switch. If there is one, no other host carries the frames,
     /// because they could loop.
     rival: Option<String>,
+    /// The uplink's number from when it last existed. It keeps that number under another name.
+    last_index: Option<u32>,
+    /// The uplink has another name now, and is still a port. Then it is a rival too.
+    is_renamed: bool,
     /// The ports of the bridge, as they were read or changed last.
     ports: Ports,
     /// The kernel's number of the uplink when the carriers were checked last. `None`: it did not exist.
@@ -105,6 +109,8 @@ impl Place {
             detour: Detour::new(now, &ports),
             absence: Absence::of(run_dir, &uplink),
             rival: None,
+            last_index: None,
+            is_renamed: false,
             uplink,
             ports,
             index: None,
@@ -238,15 +244,23 @@ impl Place {
         // If the system has made the uplink again since the last check, only the number shows it. The name is the same.
         self.is_new |= index.is_some() && index != self.index;
         self.index = index;
+        self.last_index = index.or(self.last_index);
+        let is_earlier_uplink = |link: &WatchedLink| Some(link.index) == self.last_index && link.has_master;
+        self.is_renamed = index.is_none() && around.carriers.values().any(is_earlier_uplink);
         let has_carrier = uplink.is_some_and(|link| link.state == LinkState::Up);
         let is_answered = self.plan.probe.is_none() || now.since(self.probe_answered) < PROBE_SILENCE;
         let works = has_carrier && is_answered && self.is_usable();
         self.fails_since = if works { None } else { self.fails_since.or(Some(now)) };
-        self.lack = match self.rival {
-            Some(_) => ". Its bridge has another uplink, so no other host carries its frames",
-            None => lack(around),
+        self.lack = if self.has_rival() {
+            ". Its bridge has another uplink, so no other host carries its frames"
+        } else {
+            lack(around)
         };
-        self.detour.tick(now, works || self.rival.is_some(), around.links, spare)
+        self.detour.tick(now, works || self.has_rival(), around.links, spare)
+    }
+
+    fn has_rival(&self) -> bool {
+        self.rival.is_some() || self.is_renamed
     }
 
     /// The next test of the probe address, if one must begin now. While the uplink is in the bridge, the test uses the
@@ -282,7 +296,7 @@ impl Place {
         if !self.is_usable() {
             wanted.remove(&Port::Uplink);
         }
-        if self.rival.is_some() {
+        if self.has_rival() {
             // The other uplink was put into the bridge during a detour. Until [`Detour`] has ended the detour, the
             // tunnel must not be in the bridge, because frames could loop.
             wanted.retain(|port| !matches!(port, Port::Out(_)));
@@ -343,6 +357,7 @@ impl Place {
         // The ports must be read again, because a wrong idea of them could make a loop. The system can have put the
         // uplink back, and a change that failed can have been made in part.
         self.ports = found_ports(links, &self.plan.bridge, &self.uplink, (state, me)).await?;
+        self.rival = links.other_uplink(&self.plan.bridge, &self.uplink).await?;
         let wanted = self.wanted();
         // Errors about MACVLAN and VXLAN must come before any port is taken out. So a kernel without them keeps the
         // present ports.

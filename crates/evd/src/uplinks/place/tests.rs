@@ -108,6 +108,32 @@ async fn a_tunnel_is_never_in_a_bridge_together_with_an_uplink_that_the_system_h
 }
 
 #[tokio::test]
+async fn a_tunnel_is_never_in_a_bridge_together_with_an_uplink_that_was_renamed() {
+    let trial = ev_net::trial::in_own_network(|links| async move {
+        let folder = tempfile::tempdir().unwrap();
+        let mut state = PoolState::default();
+        state.members.extend([1, 2].map(host).map(|host| (host.id, host)));
+        let mut place = surprised(&links, folder.path(), &state).await;
+        let detour = std::mem::replace(&mut place.detour, Detour::new(crate::host::clock::now(), &Ports::new()));
+        for name in ["up0", "up1"] {
+            let link = WatchedLink { index: 9, state: LinkState::Up, has_master: true };
+            let carriers = BTreeMap::from([(name.to_owned(), link)]);
+            let around = Surroundings { state: &state, me: MemberId(1), links: &BTreeSet::new(), carriers: &carriers };
+            place.tick(crate::host::clock::now(), &around, TunnelId::new(78));
+        }
+        for change in ["up0 down", "up0 name up1", "up1 up"] {
+            assert!(Command::new("ip").args(["link", "set"]).args(change.split(' ')).status().unwrap().success());
+        }
+        place.detour = detour;
+        place.settle(&links, &state, MemberId(1)).await;
+        let ports = found_ports(&links, "guests", "up1", (&state, MemberId(1))).await?;
+        assert_eq!(ports, Ports::from([Port::Uplink]));
+        Ok(())
+    });
+    trial.await.unwrap();
+}
+
+#[tokio::test]
 async fn no_interface_enters_a_bridge_while_the_host_lacks_its_own_address() {
     let trial = ev_net::trial::in_own_network(|links| async move {
         let (folder, own) = (tempfile::tempdir().unwrap(), IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)));
