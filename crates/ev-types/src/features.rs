@@ -75,6 +75,8 @@ impl FeatureLevel {
     pub const LAST_HOSTS: Self = Self(10);
     /// Events that a job causes are information. No command needs this level.
     pub const PLANNED_EVENTS: Self = Self(10);
+    /// An uplink whose interface is missing is replaced while VMs run.
+    pub const REPLACED_UPLINKS: Self = Self(10);
     /// A wrong clock is an alert. No command needs this level.
     pub const CLOCK_ALERTS: Self = Self(10);
     /// A network drops frames with forged addresses.

@@ -149,3 +149,24 @@ pub fn uplinks(pool: Pool<'_>, wanted: [UplinkState; 2]) {
         if states == wanted { Ok(()) } else { Err(format!("{networks:?}")) }
     });
 }
+
+#[test]
+fn a_renamed_uplink_makes_no_loop_and_its_new_name_is_accepted_while_the_guest_runs() {
+    let lab = TestLab::up(2, 1);
+    let (protected, load) = Protected::tiny(&lab);
+    let on_h2 = |line: &str| lab.command("h2", "sh").unwrap().args(["-c", line]).output().unwrap();
+    protected.pool.ok("h1", &["network-set", "vm", "--uplink", "vmnet"]);
+    let rename = "printf 'link set vmnet down\\nlink set vmnet name eno8\\nlink set eno8 up\\n' | ip -batch -";
+    assert!(on_h2(rename).status.success());
+    let cure = eventually("the cure", LIMIT, || {
+        let ports = String::from_utf8(on_h2("bridge link").stdout).unwrap();
+        assert!(!(ports.contains("eno8") && ports.contains("evout-")), "{ports}");
+        let alerts = protected.pool.causes("h1");
+        let cure = alerts.iter().find_map(|alert| alert.action.split_once("run: ev network-set"));
+        cure.map(|(_, rest)| format!("network-set{}", rest.replace("NAME", "eno8"))).ok_or(format!("{alerts:?}"))
+    });
+    protected.pool.ok("h1", &cure.split(' ').collect::<Vec<_>>());
+    protected.pool.alerts_end("h1");
+    protected.kill_active(&load, "h2");
+    protected.assert_nothing_lost(load);
+}

@@ -5,12 +5,15 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use super::AlertKind;
 use super::command::Outcome;
 use super::names::check_name;
 use super::refusal::Refusal;
 use super::state::PoolState;
 use crate::authority::Power;
+use crate::features::FeatureLevel;
 use crate::ids::{HostId, NetworkId};
+use crate::troubles::NO_INTERFACE;
 use crate::vm::Vm;
 
 /// Most pool networks; one more is refused.
@@ -111,7 +114,7 @@ impl PoolState {
         self.check_network_settings(id, &settings)?;
         let runs = |vm: &&Vm| vm.authority.power != Power::Off;
         let vms: Vec<&str> = self.vms_in(id).filter(runs).map(|vm| vm.name.as_str()).collect();
-        if !vms.is_empty() && self.disconnects(&network.settings, &settings) {
+        if !vms.is_empty() && self.disconnects(network, &settings) {
             return Err(Refusal::NetworkBusy { network: network.name.clone(), vms: vms.join(", ") });
         }
         if let Some(network) = self.networks.get_mut(&id) {
@@ -153,11 +156,20 @@ impl PoolState {
         Ok(())
     }
 
-    /// Whether guests that run could notice a change. They notice no new uplink where there was none.
-    fn disconnects(&self, old: &NetworkSettings, new: &NetworkSettings) -> bool {
+    /// Whether guests that run could notice a change. They notice no new uplink where there was none, or where its interface is missing.
+    fn disconnects(&self, network: &Network, new: &NetworkSettings) -> bool {
+        let old = &network.settings;
+        let is_missing = |host: HostId| {
+            let says_so = |kind: &AlertKind| {
+                let AlertKind::UplinkDown { host: of, network: id, why, .. } = kind else { return false };
+                (*of, *id) == (host, network.id) && why.contains(NO_INTERFACE)
+            };
+            self.features >= FeatureLevel::REPLACED_UPLINKS && self.alerts_where(says_so).next().is_some()
+        };
         let changes = |host: HostId| {
-            let before = old.uplink_of(host);
-            before.is_some() && (before != new.uplink_of(host) || old.vlan != new.vlan)
+            let (before, after) = (old.uplink_of(host), new.uplink_of(host));
+            let stays = before == after || (after.is_some() && is_missing(host));
+            before.is_some() && (!stays || old.vlan != new.vlan)
         };
         old.mtu() != new.mtu() || self.hosts().any(|host| changes(host.id))
     }

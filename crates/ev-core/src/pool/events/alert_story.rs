@@ -14,9 +14,9 @@ use super::alert_kind::{AlertKind, listed};
 use super::alerts::Alert;
 use super::guard_alerts::of_guard;
 use crate::authority::Power;
-use crate::ids::{HostId, VmId};
+use crate::ids::{HostId, NetworkId, VmId};
 use crate::pool::state::PoolState;
-use crate::troubles::{About, PathFault};
+use crate::troubles::{About, NO_INTERFACE, PathFault};
 use crate::vm::{Desired, Level, Vm};
 
 /// No chain of consequences is longer.
@@ -254,9 +254,20 @@ impl<'a> Causes<'a> {
                 self.add_effects(&mut story, *host, false);
             }
             AlertKind::StorageLow { host, storage, .. } => self.add_waiting(&mut story, *host, storage.as_deref()),
+            AlertKind::UplinkDown { host, network, why, .. } if why.contains(NO_INTERFACE) => {
+                story.action += &self.other_uplinks(*network, *host);
+            }
             _ => {}
         }
         story
+    }
+
+    /// `ev network-set` replaces all uplinks, so a command for one host must repeat those of the others.
+    fn other_uplinks(&self, network: NetworkId, host: HostId) -> String {
+        let Some(network) = self.state.networks.get(&network) else { return String::new() };
+        let others = network.settings.uplinks.iter().filter(|(other, _)| **other != host);
+        let own = others.map(|(other, uplink)| format!("{}:{uplink}", self.state.member_name(*other)));
+        network.settings.uplink.iter().cloned().chain(own).fold(String::new(), |all, one| all + " --uplink " + &one)
     }
 
     /// The alerts of guests that wait for room are consequences, which a list hides. So their cause names the guests.

@@ -76,6 +76,19 @@ fn vms_that_run_keep_their_connection() {
 }
 
 #[test]
+fn a_missing_interface_is_replaced_while_vms_run() {
+    let mut state = upgraded(protected());
+    state.start(1, H1, true);
+    state.must(set(uplink("eno2")));
+    let (name, why) = ("vm".to_owned(), format!("{} eno2", crate::troubles::NO_INTERFACE));
+    let kind =
+        AlertKind::UplinkDown { host: H1, network: NETWORK, name, uplink: "eno2".to_owned(), through: None, why };
+    state.must(Command::AlertRaise { key: kind.key(), alert: Alert::new(0, "h1", kind) });
+    state.must_refuse(set(uplink("eno3")));
+    state.must(set(NetworkSettings { uplinks: [(H1, "eno3".to_owned())].into(), ..uplink("eno2") }));
+}
+
+#[test]
 fn a_pool_with_an_older_member_has_networks_without_settings_only() {
     let mut state = protected();
     for command in [set(uplink("eno2")), add(uplink("eno2"))] {
