@@ -258,8 +258,14 @@ impl<'a> After<'a> {
         if runs || vm.hosts.iter().any(|host| is_online(host) && vm.authority.holds_all_good(*host)) {
             return None;
         }
-        let why = "it does not run now, because no connected host has the newest state of its disks";
-        Some((Fate::Stops, why.to_owned(), self.holders_back(vm)))
+        let why = match vm.authority.last_host().filter(|_| vm.authority.power != Power::Off) {
+            Some(last) => format!(
+                "it is unknown whether {} still runs it, and no other host has its newest disks",
+                self.name(last)
+            ),
+            None => "it does not run now, because no connected host has the newest state of its disks".to_owned(),
+        };
+        Some((Fate::Stops, why, self.holders_back(vm)))
     }
 
     /// The return of a host that has all disks of a VM.
@@ -281,6 +287,10 @@ impl<'a> After<'a> {
         if let Some(last) = self.last_host(vm).filter(|last| !(self.can_decide() && left(last))) {
             let why = format!("no other host could start it, so {} needs no majority", self.name(last));
             return ((Fate::Continues, why, None), Some(last));
+        }
+        let is_other_host = |host: HostId| now.online.contains(&host) && self.failure != Failure::Host(host);
+        if !now.state.hosts().any(|host| is_other_host(host.id)) {
+            return ((Fate::Stops, "no host would be left".to_owned(), self.holders_back(vm)), None);
         }
         if !self.can_decide() && !needs_no_vote {
             return (self.without_majority(now.votes_of(&self.group)), None);
@@ -400,7 +410,9 @@ fn paths(now: Now<'_>, failure: Option<Failure>, member: MemberId) -> BTreeSet<P
             || *path == MANAGEMENT && failure == Some(Failure::Management(member));
         // A path that only loses some packets still carries votes and disks.
         let carries = now.state.fault_of_path(member, path.0).is_none_or(|fault| fault == PathFault::Loss);
-        !is_cut && carries && !now.state.alerts.contains_key(&silent(*path).key())
+        // Another host can reach a quorum server that the pool master does not. Which host lacks the network is then unknown.
+        let alerts = [silent(*path), AlertKind::QuorumServerSilent { server: member }];
+        !is_cut && carries && !alerts.iter().any(|kind| now.state.alerts.contains_key(&kind.key()))
     };
     all.filter(works).collect()
 }
@@ -470,6 +482,27 @@ mod tests {
             host.private = vec![host.peer.ip()];
         }
         state
+    }
+
+    #[test]
+    fn a_quorum_server_that_the_pool_master_misses_does_not_count_where_another_host_reaches_it() {
+        let mut state = linked(protected());
+        state.start(1, H1, true);
+        let management = AlertKind::NetworkSilent { host: H2, path: 0, network: String::new(), for_s: 3 };
+        for kind in [management, AlertKind::QuorumServerSilent { server: QUORUM }] {
+            state.must(Command::AlertRaise { key: kind.key(), alert: Alert::new(0, "h2", kind) });
+        }
+        assert_eq!(fate(&state, &[H1, H2, QUORUM], Failure::Host(H2)).0, Fate::Stops);
+    }
+
+    #[test]
+    fn only_its_last_host_helps_a_vm_and_a_silent_one_may_still_run_it() {
+        let mut state = protected();
+        state.start(1, H1, true);
+        state.must(state.change(1, AuthorityChange::StandbyLost { host: H2 }));
+        let lost = look(&state, &[H1, QUORUM], Failure::Host(H1)).unwrap();
+        assert_eq!((lost.why.as_str(), lost.until.as_deref()), ("no host would be left", Some("h1 is back")));
+        assert!(look(&state, &[H2, QUORUM], Failure::Host(H2)).unwrap().why.starts_with("it is unknown whether h1"));
     }
 
     #[test]

@@ -150,12 +150,17 @@ fn network_view(state: &PoolState, failure: Failure, mut vms: Vec<OutlookView>) 
     Some(NetworkForecastView { kind, network, host, unaffected: all - vms.len(), affected: vms })
 }
 
-/// Which failures the pool survives by its votes, in words.
+/// Which failures the pool and its protected VMs survive, in words.
 fn survives(now: Now<'_>) -> String {
     let (state, voters) = (now.state, now.voters.len());
     let hosts = state.hosts().count();
     let online = state.hosts().filter(|host| now.online.contains(&host.id));
-    let needed = online.filter(|host| !After::new(now, Failure::Host(host.id)).can_decide());
+    let needed = online.filter(|host| {
+        let after = After::new(now, Failure::Host(host.id));
+        let mut outlooks = state.vms.values().filter_map(|vm| after.outlook(vm));
+        !after.can_decide()
+            || outlooks.any(|one| one.is_less_than_promised && one.fate == ev_core::forecast::Fate::Stops)
+    });
     let needed: Vec<&str> = needed.map(|host| host.name.as_str()).collect();
     let awaited: Vec<&str> = state.awaited_hosts().map(|host| host.name.as_str()).collect();
     match (hosts, voters) {

@@ -33,8 +33,7 @@ const MEMORY_ACTION: &str = "find what takes the memory (journalctl --dmesg, top
                              hour after the last kill";
 const FETCH_ACTION: &str =
     "remove the cause that the message names, or delete snapshots that you do not need (ev snapshot-list)";
-const SILENT_NETWORK_ACTION: &str =
-    "check this network's cables, switches and addresses (ev host-list shows the silent paths)";
+const SILENT_NETWORK_ACTION: &str = "check this network's cables, switches and addresses at both hosts (ev host-list on the pool master shows the silent paths)";
 const STOPPED_ACTION: &str = "do what the message says. Until then, this host shows an old state of the pool";
 const TOKEN_ACTION: &str = "make a new token (ev token-create), and give it to the programs that use this one";
 const STUCK_ACTION: &str = "run ev vm-show to see which host or disk is missing. When it is back, the pool master tries again \
