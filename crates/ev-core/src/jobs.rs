@@ -58,6 +58,20 @@ pub struct Progress {
 
 type Reports = BTreeMap<HostId, AmReport>;
 
+/// A last host needs no lease, so it ends the guest only when it hears of the record.
+fn off(vm: &Vm, state: &PoolState, reports: &Reports) -> Look {
+    let silent = vm.authority.only_holder().filter(|host| !vm.authority.clean && !reports.contains_key(host));
+    Look::Done(silent.map_or_else(
+        || "it is off".to_owned(),
+        |host| {
+            format!(
+                "it counts as off, but {0} does not answer. If {0} is only cut off, it still runs the VM",
+                state.member_name(host)
+            )
+        },
+    ))
+}
+
 /// Returns the progress or the outcome of a job. `reports` are the recent reports of the VM's hosts. If the job
 /// converts an image, [`Conversion`] knows its progress.
 #[must_use]
@@ -81,7 +95,7 @@ pub fn look(job: &Job, state: &PoolState, reports: &Reports, now_unix_ms: u64) -
     match &job.kind {
         JobKind::Start => running((job, vm), state, reports, None, age_ms),
         JobKind::Reboot { since } => running((job, vm), state, reports, Some(*since), age_ms),
-        JobKind::ShutDown | JobKind::ForceOff if vm.authority.power == Power::Off => Look::Done("it is off".to_owned()),
+        JobKind::ShutDown | JobKind::ForceOff if vm.authority.power == Power::Off => off(vm, state, reports),
         JobKind::ShutDown => under_way("the guest is shutting down; if it does not end: ev vm-force-off"),
         JobKind::ForceOff => under_way("the VM is being forced off"),
         JobKind::Protect { level } => protected(vm, *level, state, reports),

@@ -115,7 +115,9 @@ fn a_person_is_told_that_a_last_host_which_is_cut_off_may_still_run_the_vm() {
         lab.cut("h1", other, None, Direction::BothWays).expect("it is cut off");
     }
     lab.start("h2").expect("it starts");
-    eventually("a pool master without h1", LIMIT, || pool.ev("h2", &["vm-force-off", "tiny"]));
+    eventually("a pool master without h1", LIMIT, || pool.ev("h2", &["vm-force-off", "tiny", "--wait"]));
+    let said = pool.ok("h2", &["job-list"]);
+    assert!(said.contains("If h1 is only cut off, it still runs the VM"), "{said}");
     pool.wait_vm("h2", "tiny", "it to be off by its record", LIMIT, |vm| vm.power == PowerState::Off);
     load.wait_for_more(20, LIMIT);
     let refusal = pool.ev("h2", &["vm-revert", "tiny", "--host", "h2"]).expect_err("it asks first").to_string();
