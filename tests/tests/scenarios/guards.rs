@@ -36,6 +36,10 @@ fn a_filter_silences_a_running_guest_that_uses_another_address_than_its_own() {
         protected.pool.ok("h1", &["network-filter", "vm", "on", "--address", &format!("tiny={address}")])
     };
     let answers = || in_client(&lab, || TinyGuest::connect(TinyImage::ADDRESS).is_ok());
+    protected
+        .pool
+        .ev("h1", &["network-filter", "vm", "on", "--address", "tiny=0.0.0.0"])
+        .expect_err("it is no address");
     let shown = allow("10.10.3.99/24");
     assert!(shown.contains("tiny: 10.10.3.99"), "{shown}");
     eventually("the guest to be silent", LIMIT, || if answers() { Err("it answers") } else { Ok(()) });

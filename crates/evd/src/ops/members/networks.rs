@@ -67,14 +67,33 @@ pub async fn filter(call: &Call, network: &str, filter: NetworkFilter) -> Result
     let state = call.state();
     let id = resolve::network(&state, network)?.id;
     let mut change = pool::NetworkFilter { is_on: filter.on, addresses: BTreeMap::new() };
+    let mut notes = Vec::new();
     for (vm, addresses) in filter.addresses {
-        change.addresses.insert(resolve::vm(&state, &vm)?.id, addresses.into_iter().collect());
+        let vm = resolve::vm(&state, &vm)?;
+        if let Some(address) = addresses.iter().find(|address| address.is_unspecified() || address.is_multicast()) {
+            return refuse(
+                ErrorCode::Invalid,
+                format!("no guest has the address {address}"),
+                "give the guest's own address",
+            );
+        }
+        let used: Vec<_> =
+            call.member.live.reports_of(vm.id).into_values().flat_map(|report| report.addresses).collect();
+        let is_cut_off = filter.on && !addresses.is_empty() && !used.iter().any(|one| addresses.contains(one));
+        if let Some(own) = used.first().filter(|_| is_cut_off) {
+            notes.push(format!(
+                "{} uses the address {own}, which is not in its list. Its clients may not reach it now",
+                vm.name
+            ));
+        }
+        change.addresses.insert(vm.id, addresses.into_iter().collect());
     }
     call.propose(Command::NetworkFilter { id, change }).await?;
     let old = state.hosts().flat_map(|host| call.member.live.old_managers(host.id, FeatureLevel::ADDRESS_FILTERS));
     let note =
         |vm: &Vm| format!("{} is not filtered yet, because its Availability Manager is old: ev pool-upgrade", vm.name);
-    Ok(Done::noting(old.filter(|_| filter.on).filter_map(|vm| state.vms.get(&vm)).map(note).collect()))
+    notes.extend(old.filter(|_| filter.on).filter_map(|vm| state.vms.get(&vm)).map(note));
+    Ok(Done::noting(notes))
 }
 
 pub async fn remove(call: &Call, network: &str) -> Result<Done, ApiError> {
