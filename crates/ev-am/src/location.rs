@@ -187,9 +187,10 @@ fn given_away(given: &GivenReplica, config: &AmConfig) -> Option<String> {
         Err(FindError::Missing) if !given.is_device() => {
             return Some(format!("{path} is not there: connect its drive, or mount its file system"));
         }
-        Err(FindError::Other) if !given.is_device() => {
-            ("is another file than before: mount the earlier file system", path.as_str())
-        }
+        Err(FindError::Other) if !given.is_device() => (
+            "is another file than before: mount the earlier file system, or give the earlier file this name again",
+            path.as_str(),
+        ),
         // The old path can lead to the drive of another VM now.
         Err(FindError::Missing) => ("is not there, and no other device is this drive: connect it", "NEW-DRIVE"),
         Err(FindError::Other) => {
