@@ -141,6 +141,8 @@ await page.goto(`${address}/#/vms/${vm}`);
 await page.getByText("Running on h2").waitFor();
 await echoes("after");
 await page.goto(`${address}/#/hosts`);
+await page.getByRole("button", { name: "Put back into service" }).waitFor();
+await page.getByText("The pool survives").waitFor({ state: "hidden" });
 await click("Put back into service");
 await confirm("Put it back without its VMs");
 
