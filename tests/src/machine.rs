@@ -174,9 +174,9 @@ impl Machine {
         ));
     }
 
-    /// Installs a package as commit 68627d6 has built it. `cargo xtask guests --released` does that.
-    pub fn install_released(&self, package: &str) {
-        self.ok(&format!("dpkg --install {}/../released/68627d6/{package}_*.deb", self.packages));
+    /// Installs a package as the commit of a release has built it. `cargo xtask guests --released` does that.
+    pub fn install_released(&self, commit: &str, package: &str) {
+        self.ok(&format!("dpkg --install {}/../released/{commit}/{package}_*.deb", self.packages));
     }
 
     /// Serves our repository from the machine's `/srv/apt`, and adds it to apt's sources as `install.md` says.

@@ -56,7 +56,7 @@ enum Command {
     Setup,
     /// Make the guests of the tests and the demo (cached below target/guests)
     Guests {
-        /// Also build the packages of the last release, which one long test upgrades
+        /// Also build the packages of earlier releases, which long tests upgrade
         #[arg(long)]
         released: bool,
     },

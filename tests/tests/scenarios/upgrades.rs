@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ev_api::forecast::{FailureKind, Fate};
 use ev_api::job::{JobState, JobView};
 use ev_api::pool::{JoinToken, PoolView};
 use ev_api::vm::VmView;
@@ -12,6 +13,7 @@ use serde_json::Value;
 use crate::packages::{install_host, install_pool, start_vm};
 
 const LIMIT: Duration = Duration::from_secs(600);
+const LEASE_OVER: Duration = Duration::from_secs(5);
 const ADDRESSES: [&str; 4] = ["10.10.3.40", "10.10.3.41", "10.10.3.42", "10.10.3.43"];
 const PASSWORD: &str = "quiet harbour lantern 47";
 /// Installs a package, and offers its next version. That asks for a reboot, and hangs or fails if a file says so.
@@ -217,7 +219,7 @@ fn let_an_hour_pass(hosts: &[Machine; 2]) {
 #[test]
 fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
     let lab = TestLab::bare(3);
-    let (mut hosts, third) = install_pool(&lab, Machine::install_released);
+    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("68627d6", package));
     for host in &hosts {
         host.ok("mkdir /srv/fast; cp /usr/bin/ev /srv/old-ev");
     }
@@ -256,5 +258,55 @@ fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
     {
         hosts[0].ok(&format!("/srv/old-ev {command}"));
     }
+    guests.have_missed_nothing(&lab);
+}
+
+/// `h2` dies, and then the quorum server stops. Returns what the pool has forecast for the protected VMs, and whether their guests answered.
+fn lose_majority(lab: &TestLab, hosts: &mut [Machine; 2], third: &Machine, guests: &Guests) -> (Vec<Fate>, Vec<bool>) {
+    lab.kill("h2").unwrap();
+    eventually("records without h2", LIMIT, || {
+        let vms: Vec<VmView> = serde_json::from_value(json(&hosts[0], "ev vm-list")?).unwrap();
+        vms.iter().all(|vm| vm.standby.is_none()).then_some(()).ok_or(format!("{vms:?}"))
+    });
+    guests.work();
+    let fates = eventually("a forecast without h2", LIMIT, || {
+        let pool: PoolView = serde_json::from_value(json(&hosts[0], "ev pool-show")?).unwrap();
+        let is_alone = pool.members.iter().any(|member| !member.reachable);
+        let line = pool.forecast.into_iter().find(|line| is_alone && line.failure == FailureKind::QuorumServer);
+        let protected = line.ok_or("there is none")?.vms.into_iter().filter(|vm| vm.name != "level0");
+        Ok::<_, String>(protected.map(|vm| vm.fate).collect())
+    });
+    third.ok("systemctl stop ev-quorumd");
+    let answered = || {
+        std::thread::sleep(LEASE_OVER);
+        guests.0.iter().filter(|(level, ..)| *level > 0).map(|(_, stream, _)| stream.answered()).collect::<Vec<_>>()
+    };
+    let answers = answered().into_iter().zip(answered()).map(|(before, after)| after > before).collect();
+    third.ok("systemctl start ev-quorumd");
+    lab.start("h2").unwrap();
+    hosts[1].switch_on(lab);
+    wait_for_pool(&hosts[0], "all members", |_| true);
+    guests.work();
+    (fates, answers)
+}
+
+#[test]
+fn a_pool_of_release_0_2_is_upgraded_and_its_last_host_needs_a_lease_until_all_members_know_the_rule() {
+    let lab = TestLab::bare(3);
+    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("cae0c16", package));
+    hosts.iter().for_each(Machine::add_repository);
+    let guests = Guests::start(&lab, &hosts[0], &[0, 1, 2, 3], &[]);
+    begin(&hosts[0]);
+    let (job, reboots) = end(&lab, &mut hosts);
+    assert_eq!((job.state, reboots), (JobState::Done, 0), "{job:?}");
+    assert!(hosts.iter().all(|host| host.version("evenkeel") == env!("CARGO_PKG_VERSION")));
+    guests.work();
+
+    let_an_hour_pass(&hosts);
+    assert_eq!(lose_majority(&lab, &mut hosts, &third, &guests), (vec![Fate::Stops; 3], vec![false; 3]));
+    third.install_from_repository("evenkeel-quorum");
+    wait_for_pool(&hosts[0], "only new code", runs_only_new_code);
+    let_an_hour_pass(&hosts);
+    assert_eq!(lose_majority(&lab, &mut hosts, &third, &guests), (vec![Fate::Continues; 3], vec![true; 3]));
     guests.have_missed_nothing(&lab);
 }
