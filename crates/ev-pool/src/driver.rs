@@ -1,8 +1,8 @@
 //! Carries out what [`crate::election`] decides, and publishes who leads.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use ev_core::ids::MemberId;
@@ -11,6 +11,7 @@ use ev_wire::identity::Role;
 use ev_wire::peer::{PeerRequest, PeerResponse, Standing};
 use openraft::ServerState;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::election::{Answer, Situation, Step, may_stand, step};
 use crate::node::{Leadership, Shared, position_of};
@@ -106,6 +107,7 @@ fn publish_leadership(shared: &Shared, metrics: &Metrics) {
         .map(MemberId)
         .filter(|leader| heard && *leader != shared.me.member && shared.role_of(*leader) == Role::Host);
     let now = if leads && confirmed {
+        *shared.led_at.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
         Leadership { term: metrics.current_term, master: Some(shared.me.member), is_me: true }
     } else {
         Leadership { term: metrics.current_term, master: followed, is_me: false }

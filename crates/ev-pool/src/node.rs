@@ -178,6 +178,8 @@ pub(crate) struct Shared {
     pub histories: Histories,
     /// When a leader was last heard, or a vote given.
     heard: Mutex<Instant>,
+    /// When this member last was the master. A master hears no leader.
+    pub led_at: Mutex<Instant>,
     /// See [`PoolNode::miss_master`].
     missed_at: Mutex<Option<Instant>>,
     /// The pool does not know this host's key yet, so nobody would carry out what it signs.
@@ -273,6 +275,7 @@ impl PoolNode {
             silent: Silent::default(),
             histories: Histories::default(),
             heard: Mutex::new(Instant::now()),
+            led_at: Mutex::new(Instant::now()),
             missed_at: Mutex::new(None),
             cant_lead: AtomicBool::new(false),
             stands_back: AtomicBool::new(false),

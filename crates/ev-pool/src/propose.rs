@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::PoisonError;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ev_core::features::FeatureLevel;
@@ -354,10 +355,11 @@ impl PoolNode {
         voters.into_iter().filter(|id| !answered.contains(id) && *id != self.shared.me.member).collect()
     }
 
-    /// Since when no leader was heard, as far as this member can tell.
+    /// Since when this member has neither heard a leader nor been one.
     #[must_use]
     pub fn leaderless_for(&self) -> Duration {
-        self.shared.silence()
+        let led_at = *self.shared.led_at.lock().unwrap_or_else(PoisonError::into_inner);
+        self.shared.silence().min(led_at.elapsed())
     }
 
     /// Which voters don't answer just now, by name.

@@ -250,6 +250,19 @@ async fn without_a_majority_nothing_is_committed_and_the_silent_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_time_without_a_master_does_not_include_a_members_own_time_as_master() {
+    let mut pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    let (master, node) = pool.master().await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let still_led = std::time::Instant::now();
+    pool.note(&node, "led").await;
+    pool.kill(3 - master).await;
+    pool.kill(3).await;
+    wait_until("the loss of the majority is seen", || node.leader().is_none()).await;
+    assert!(node.leaderless_for() <= still_led.elapsed(), "{:?}", node.leaderless_for());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_hosts_alone_have_one_voter_and_survive_the_others_death() {
     let mut pool = TestPool::of(&[HOST, HOST]).await;
     let node = pool.node(1);
