@@ -44,8 +44,8 @@ pub(crate) struct Cause {
     pub severity: Severity,
     /// The message has an event of this alert, or of one of its consequences.
     pub is_news: bool,
-    /// With its advice.
     text: String,
+    action: String,
 }
 
 /// The causes that a message is about, all critical ones, and the state of the VMs.
@@ -69,18 +69,27 @@ impl Present {
         let causes = state.alerts.iter().filter_map(|(key, alert)| {
             let (story, is_news) = (known.story(key, alert), news.contains(key));
             let has_title = story.message.starts_with(&story.title);
-            let what = if has_title { story.message } else { format!("{}: {}", story.title, story.message) };
-            let text = format!("{what}\nTo do: {}\n\n", story.action);
+            let text = if has_title { story.message } else { format!("{}: {}", story.title, story.message) };
             let is_shown = story.consequence_of.is_none() && (is_news || alert.severity == Severity::Error);
-            is_shown.then_some(Cause { title: story.title, severity: alert.severity, is_news, text })
+            let (title, action) = (story.title, story.action);
+            is_shown.then_some(Cause { title, severity: alert.severity, is_news, text, action })
         });
         let mut causes: Vec<Cause> = causes.collect();
         causes.sort_by_key(|cause| Reverse((cause.severity, cause.is_news)));
         Self { causes, vms: sentence(guests) }
     }
 
+    /// Causes with the same advice stand together, above that advice.
     pub fn text(&self) -> String {
-        let mut text: String = self.causes.iter().take(CAUSES_MAX).map(|cause| cause.text.as_str()).collect();
+        let mut groups: Vec<(String, &str)> = Vec::new();
+        for cause in self.causes.iter().take(CAUSES_MAX) {
+            match groups.iter_mut().find(|(_, action)| *action == cause.action) {
+                Some((texts, _)) => *texts += &format!("\n{}", cause.text),
+                None => groups.push((cause.text.clone(), &cause.action)),
+            }
+        }
+        let mut text =
+            groups.iter().fold(String::new(), |all, (texts, action)| all + texts + "\nTo do: " + action + "\n\n");
         if self.causes.len() > CAUSES_MAX {
             text += &format!("There are {} more alerts.\n\n", self.causes.len() - CAUSES_MAX);
         }
@@ -131,6 +140,21 @@ fn sentence(guests: &[Guest]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_same_advice_is_given_once() {
+        let cause = |(text, action): (&str, &str)| Cause {
+            title: text.to_owned(),
+            severity: Severity::Error,
+            is_news: true,
+            text: text.to_owned(),
+            action: action.to_owned(),
+        };
+        let causes = [("a waits", "make room"), ("h2 is hot", "cool it"), ("b waits", "make room")].map(cause).into();
+        let text = Present { causes, vms: "a and b are paused.".to_owned() }.text();
+        let wanted = "Now: a waits\nb waits\nTo do: make room\n\nh2 is hot\nTo do: cool it\n\na and b are paused.\n\n";
+        assert_eq!(text, wanted);
+    }
 
     #[test]
     fn the_sentence_promises_protection_only_if_each_vm_has_it() {
