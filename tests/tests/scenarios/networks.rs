@@ -162,7 +162,7 @@ fn a_renamed_uplink_makes_no_loop_and_its_new_name_is_accepted_while_the_guest_r
         let ports = String::from_utf8(on_h2("bridge link").stdout).unwrap();
         assert!(!(ports.contains("eno8") && ports.contains("evout-")), "{ports}");
         let alerts = protected.pool.causes("h1");
-        let cure = alerts.iter().find_map(|alert| alert.action.split_once("run: ev network-set"));
+        let cure = alerts.iter().find_map(|alert| alert.action.split_once("too: ev network-set"));
         cure.map(|(_, rest)| format!("network-set{}", rest.replace("NAME", "eno8"))).ok_or(format!("{alerts:?}"))
     });
     protected.pool.ok("h1", &cure.split(' ').collect::<Vec<_>>());

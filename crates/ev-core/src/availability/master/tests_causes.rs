@@ -485,5 +485,5 @@ fn the_cure_for_a_missing_interface_is_its_new_name() {
     let (name, uplink, why) = ("vm".to_owned(), "eno2".to_owned(), format!("{} eno2", crate::troubles::NO_INTERFACE));
     let network = crate::pool::fixtures::NETWORK;
     let action = AlertKind::UplinkDown { host: H1, network, name, uplink, through: None, why }.action("h1");
-    assert!(action.ends_with("ev network-set vm --uplink h1:NAME"), "{action}");
+    assert!(action.ends_with("those of the other hosts too: ev network-set vm --uplink h1:NAME"), "{action}");
 }

@@ -211,8 +211,8 @@ fn away_action(host: &str) -> String {
 
 fn renamed_action(network: &str, host: &str) -> String {
     format!(
-        "the interface may have another name since an upgrade or a change of hardware. Find it on {host} (ip link), and run: \
-         ev network-set {network} --uplink {host}:NAME"
+        "the interface may have another name since an upgrade or a change of hardware. Find it on {host} (ip link). The command \
+         replaces all uplinks, so it must name those of the other hosts too: ev network-set {network} --uplink {host}:NAME"
     )
 }
 
