@@ -166,7 +166,7 @@ fn survives(now: Now<'_>) -> String {
     match (hosts, voters) {
         (1, _) if !awaited.is_empty() => format!("nothing until {} is back", awaited.join(" and ")),
         (2.., 2..) if !needed.is_empty() => {
-            format!("not the loss of {} now. ev alert-list says why", needed.join(" or "))
+            format!("not the loss of {} now. The forecast says why", needed.join(" or "))
         }
         (2, 2) if state.decides_by_isolation() => {
             "the loss of either host, if the other one reaches the isolation address".to_owned()
