@@ -122,6 +122,9 @@ fn a_person_is_told_that_a_last_host_which_is_cut_off_may_still_run_the_vm() {
     load.wait_for_more(20, LIMIT);
     let refusal = pool.ev("h2", &["vm-revert", "tiny", "--host", "h2"]).expect_err("it asks first").to_string();
     assert!(refusal.contains("h1 does not answer, and may still run tiny"), "{refusal}");
+    let deleted = lab.command("h2", "ev").unwrap().args(["vm-delete", "tiny", "--yes"]).output().unwrap();
+    assert!(String::from_utf8_lossy(&deleted.stderr).contains("may run tiny until it is back"), "{deleted:?}");
+    pool.ok("h2", &["vm-restore", "tiny"]);
 
     lab.heal().expect("the network works again");
     eventually("the guest to end", LIMIT, || {

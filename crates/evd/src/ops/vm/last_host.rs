@@ -14,7 +14,19 @@ pub fn knows_rule(member: &Member, state: &PoolState, vm: &Vm) -> bool {
 
 /// What a person must know before another host gets a VM that is off by its record. Only the silent host knows whether that is true.
 pub fn warning(member: &Member, state: &PoolState, vm: &Vm) -> Option<String> {
-    let silent = vm.authority.only_holder().filter(|host| !vm.authority.clean && !member.is_online(*host))?;
-    let (host, vm) = (state.member_name(silent), &vm.name);
+    let (host, vm) = (silent_holder(member, state, vm)?, &vm.name);
     Some(format!("{host} does not answer, and may still run {vm}. Switch {host} off first, or {vm} could run twice"))
+}
+
+/// A new VM could get the address of a deleted one that still runs.
+pub fn warning_after_deletion(member: &Member, state: &PoolState, vm: &Vm) -> Option<String> {
+    let (host, vm) = (silent_holder(member, state, vm)?, &vm.name);
+    Some(format!(
+        "{host} does not answer, and may run {vm} until it is back. Switch {host} off before you replace {vm}"
+    ))
+}
+
+fn silent_holder(member: &Member, state: &PoolState, vm: &Vm) -> Option<String> {
+    let silent = vm.authority.only_holder().filter(|host| !vm.authority.clean && !member.is_online(*host))?;
+    Some(state.member_name(silent))
 }

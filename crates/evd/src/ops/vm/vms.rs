@@ -13,7 +13,7 @@ use ev_core::reserve::Newcomer;
 use ev_core::vm::{Desired, FIRMWARE_DISK_PLACE, Level, Vm};
 use uuid::Uuid;
 
-use super::{firmware, labels, new_disks, new_vm};
+use super::{firmware, labels, last_host, new_disks, new_vm};
 use crate::between_hosts::ShowStatus;
 use crate::errors::refuse;
 use crate::ops::disks::own_disks::{self, Outdated};
@@ -128,6 +128,7 @@ pub async fn delete(call: &Call, vm: &str, outdated: Outdated) -> Result<Done, A
     let vm = resolve::vm(&state, vm)?;
     let mut notes = own_disks::check(&state, vm, &vm.config.disks, outdated)?;
     call.propose(Command::VmDelete { id: vm.id }).await?;
+    notes.extend(last_host::warning_after_deletion(member, &state, vm));
     notes.push(deletion_note(&state, vm));
     Ok(Done::noting(notes))
 }
