@@ -110,8 +110,16 @@ fn windows_survives(lab: &TestLab) {
 
 #[test]
 fn the_secrets_of_a_tpm_outlast_a_takeover() {
-    let lab = TestLab::up(2, 1);
-    let (system, _) = protected_after_uefi(&lab, TinyImage::find(), "--tpm");
+    tpm_survives(&TestLab::up(2, 1));
+}
+
+#[test]
+fn the_secrets_of_a_tpm_of_qemu_10_outlast_a_takeover() {
+    tpm_survives(&TestLab::up_with_qemu_10(2, 1));
+}
+
+fn tpm_survives(lab: &TestLab) {
+    let (system, _) = protected_after_uefi(lab, TinyImage::find(), "--tpm");
     crate::tpm::secrets_outlast_a_takeover(system);
     system.assert_runs_with("h2", KVM);
 }
