@@ -113,6 +113,11 @@ fn a_host_gives_up_its_part_only_when_the_other_one_runs_the_guest() {
 }
 
 #[test]
+fn a_new_process_that_frees_the_held_output_keeps_a_replica_that_it_has_just_copied() {
+    _ = leaving(1_798_614_359_001_567);
+}
+
+#[test]
 fn after_a_power_failure_the_guest_runs_on_whichever_host_returns() {
     for_each_seed(schedules(1_000), power_failure);
 }

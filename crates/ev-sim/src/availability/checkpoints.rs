@@ -245,7 +245,10 @@ impl World {
                 pair.output = output;
                 if output == Output::Free {
                     pair.taken.clear();
-                    pair.mirror = Mirror::Behind;
+                    // The mirror of a new process has not written ahead. It follows the record by itself.
+                    if matches!(pair.mirror, Mirror::Ahead) {
+                        pair.mirror = Mirror::Behind;
+                    }
                 }
             }
             Action::Propose(Proposal::StandbyHolds) => self.keep(index, keeper::Event::MemoryHeld { host: other }),
