@@ -13,10 +13,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::run::quiet;
 
+/// No other crate depends on the simulations.
+const SIMULATIONS: &str = "crates/ev-sim";
+/// The parts that build them.
+const WITH_SIMULATIONS: [&str; 2] = ["decisions", "documentation"];
+
+/// Hashes of the checkout's files, committed or not. Documents are left out.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Sources {
+    simulations: String,
+    others: String,
+}
+
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
-    /// See [`sources`].
-    sources: String,
+    sources: Sources,
     /// Whether each part that has ended has passed, by its name.
     parts: BTreeMap<String, bool>,
 }
@@ -38,11 +49,13 @@ impl Progress {
 
     pub fn resume(checkout: &Path, file: PathBuf) -> Result<Self> {
         let read = || Ok::<Record, anyhow::Error>(serde_json::from_slice(&fs::read(&file)?)?);
-        let record = read().context("there is no run to continue: leave --continue out")?;
-        ensure!(
-            record.sources == sources(checkout)?,
-            "the code has changed since that run began: leave --continue out"
-        );
+        let mut record = read().context("there is no run to continue: leave --continue out")?;
+        let now = sources(checkout)?;
+        ensure!(record.sources.others == now.others, "the code has changed since that run began: leave --continue out");
+        if record.sources != now {
+            record.parts.retain(|name, _| !WITH_SIMULATIONS.contains(&name.as_str()));
+            record.sources = now;
+        }
         Ok(Self { checkout: checkout.to_owned(), file, record: Mutex::new(record) })
     }
 
@@ -69,18 +82,18 @@ fn save(file: &Path, record: &Record) -> Result<()> {
     fs::rename(aside, file).with_context(|| format!("writing {}", file.display()))
 }
 
-/// A hash of the checkout's files, committed or not. Documents are left out.
-fn sources(checkout: &Path) -> Result<String> {
+fn sources(checkout: &Path) -> Result<Sources> {
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", ":!docs", ":!*.md"];
     let names = quiet(Command::new("git").args(list).current_dir(checkout)).context("this needs a checkout of git")?;
     let mut names: Vec<&str> = names.split_terminator('\0').filter(|name| checkout.join(name).is_file()).collect();
     names.sort_unstable();
-    let mut hash = blake3::Hasher::new();
+    let (mut simulations, mut others) = (blake3::Hasher::new(), blake3::Hasher::new());
     for name in names {
+        let hash = if Path::new(name).starts_with(SIMULATIONS) { &mut simulations } else { &mut others };
         let content = fs::read(checkout.join(name)).with_context(|| format!("reading {name}"))?;
         hash.update(blake3::hash(name.as_bytes()).as_bytes()).update(blake3::hash(&content).as_bytes());
     }
-    Ok(hash.finalize().to_string())
+    Ok(Sources { simulations: simulations.finalize().to_string(), others: others.finalize().to_string() })
 }
 
 #[cfg(test)]
@@ -105,5 +118,21 @@ mod tests {
 
         second.once("changes", || Ok(fs::write(checkout.join("main.rs"), "code")?)).unwrap_err();
         assert!(Progress::resume(checkout, file).unwrap_err().to_string().contains("has changed"));
+    }
+
+    #[test]
+    fn a_change_of_the_simulations_repeats_only_the_parts_that_build_them() {
+        let (checkout, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (checkout, file) = (checkout.path(), target.path().join("progress.json"));
+        quiet(Command::new("git").arg("init").arg(checkout)).unwrap();
+        let first = Progress::begin(checkout, file.clone()).unwrap();
+        first.once("level-3", || Ok(())).unwrap();
+        first.once("decisions", || Ok(())).unwrap();
+
+        fs::create_dir_all(checkout.join(SIMULATIONS)).unwrap();
+        fs::write(checkout.join(SIMULATIONS).join("lib.rs"), "code").unwrap();
+        let second = Progress::resume(checkout, file).unwrap();
+        second.once("level-3", || panic!("it runs again")).unwrap();
+        assert_eq!(second.once("decisions", || anyhow::bail!("it ran")).unwrap_err().to_string(), "it ran");
     }
 }
