@@ -7,7 +7,7 @@ use ev_api::pool::PoolView;
 use ev_api::vm::PowerState;
 use ev_lab::{Direction, Network};
 use ev_pace::deadline;
-use ev_tests::{Load, Protected, System, TestLab, TinyGuest, TinyImage, Unhurried, eventually, logged};
+use ev_tests::{Load, Pool, Protected, System, TestLab, TinyGuest, TinyImage, Unhurried, eventually, logged};
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// Longer than a lease and the grace together.
@@ -106,6 +106,20 @@ fn a_level_3_guest_that_has_continued_on_the_last_host_does_not_notice_the_loss_
 
 #[test]
 fn a_person_is_told_that_a_last_host_which_is_cut_off_may_still_run_the_vm() {
+    force_off_while_cut_off(|_, _| {});
+}
+
+#[test]
+fn a_vm_that_is_deleted_and_restored_while_its_last_host_is_cut_off_loses_nothing() {
+    force_off_while_cut_off(|lab, pool| {
+        let deleted = lab.command("h2", "ev").unwrap().args(["vm-delete", "tiny", "--yes"]).output().unwrap();
+        assert!(String::from_utf8_lossy(&deleted.stderr).contains("may run tiny until it is back"), "{deleted:?}");
+        pool.ok("h2", &["vm-restore", "tiny"]);
+    });
+}
+
+/// `meanwhile` runs while the record says "off", and the last host still runs the guest.
+fn force_off_while_cut_off(meanwhile: impl FnOnce(&TestLab, Pool<'_>)) {
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny(&lab);
     let (pool, load) = (protected.pool, unhurried(&lab, load));
@@ -122,9 +136,7 @@ fn a_person_is_told_that_a_last_host_which_is_cut_off_may_still_run_the_vm() {
     load.wait_for_more(20, LIMIT);
     let refusal = pool.ev("h2", &["vm-revert", "tiny", "--host", "h2"]).expect_err("it asks first").to_string();
     assert!(refusal.contains("h1 does not answer, and may still run tiny"), "{refusal}");
-    let deleted = lab.command("h2", "ev").unwrap().args(["vm-delete", "tiny", "--yes"]).output().unwrap();
-    assert!(String::from_utf8_lossy(&deleted.stderr).contains("may run tiny until it is back"), "{deleted:?}");
-    pool.ok("h2", &["vm-restore", "tiny"]);
+    meanwhile(&lab, pool);
 
     lab.heal().expect("the network works again");
     eventually("the guest to end", LIMIT, || {
