@@ -76,7 +76,8 @@ fn a_machine_without_evd_logs_in_once_and_uses_the_pool_through_any_host() {
     let token: TokenCreated = pool.json("h2", &["token-create", "--name", "q1"]);
     let mut wrong = token.token.clone();
     let last = wrong.pop().expect("it has letters");
-    wrong.push(if last == 'A' { 'B' } else { 'A' });
+    // A capital letter would not do: `a` and `A` are the same hexadecimal digit.
+    wrong.push(if last == '0' { '1' } else { '0' });
     let refused = pool.ev_with("q1", &wrong, &["login", &second]).expect_err("a wrong token");
     assert!(refused.message.contains("token"), "{refused}");
     pool.ev_with("q1", &token.token, &["login", &second]).expect("a good token");
