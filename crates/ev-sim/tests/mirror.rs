@@ -86,6 +86,11 @@ fn a_complete_snapshot_is_one_moment_with_every_acknowledged_write_and_the_same_
 }
 
 #[test]
+fn a_replica_has_a_new_instance_number_after_a_power_cut_also_if_its_host_was_the_coordinator() {
+    _ = run_with_snapshots(1_798_621_110_000_433);
+}
+
+#[test]
 fn a_disk_that_grows_under_faults_loses_no_write_and_ends_the_same_on_both_hosts() {
     let mut total = Summary::default();
     let schedules = schedules(4_000);

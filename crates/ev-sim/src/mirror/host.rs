@@ -16,6 +16,9 @@ use super::protect::{GoesOn, Protector};
 use super::snapshots::Filling;
 use crate::rng::Rng;
 
+/// Between the instance numbers of two new processes. Real numbers are random, and each new coordinator adds one to its number.
+pub const INSTANCES_APART: u64 = 1_000_000;
+
 /// An operation on storage that has not ended.
 #[derive(Debug, Clone)]
 pub enum Pending {

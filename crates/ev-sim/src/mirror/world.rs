@@ -216,7 +216,7 @@ impl World {
         if !self.hosts[place].powered || self.hosts[place].process.is_some() {
             return;
         }
-        self.next_instance += 1;
+        self.next_instance += super::host::INSTANCES_APART;
         let (geometry, instance) = (self.geometry, self.next_instance);
         self.hosts[place].size_bytes = self.size_bytes;
         self.hosts[place].start_process(geometry, instance);
