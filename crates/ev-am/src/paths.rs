@@ -49,6 +49,11 @@ impl Paths {
         self.run.join("last-host.json")
     }
 
+    /// See [`ev_core::availability::keeper::Keeper::record_to_keep`].
+    pub fn kept_record(&self) -> PathBuf {
+        self.run.join("kept-record.json")
+    }
+
     /// See [`ev_mirror::DiskSpec::instance`].
     pub fn instance(&self, disk: usize) -> PathBuf {
         self.run.join(format!("disk-{disk}.instance"))

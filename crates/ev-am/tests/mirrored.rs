@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ev_core::authority::AuthorityChange;
 use ev_core::ids::{HostId, SnapshotId};
-use ev_core::pool::{SnapshotChange, SnapshotPurpose};
+use ev_core::pool::{Command, SnapshotChange, SnapshotPurpose};
 use ev_core::vm::{Desired, Level};
 use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
@@ -244,6 +244,29 @@ async fn a_killed_am_of_the_active_side_holds_up_the_disk_and_loses_nothing() {
     serial.send("s").await;
     until("the guest's end", || pair.pool.since().is_none()).await;
     assert!(pair.replicas_are_alike());
+}
+
+/// `evd` writes `am.json` from its own pool state, which can be behind the records that the pool master has sent to the AM.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_am_with_an_old_record_ends_a_guest_whose_only_good_replica_has_lost_writes() {
+    let (mut pair, mut serial) = Pair::running().await;
+    serial.ask("r", "a").await;
+    pair.configure();
+    let (if_generation, change) =
+        (pair.pool.vm().authority.generation, AuthorityChange::ReplicaLost { disk: DISK, host: ONE });
+    pair.pool.command(Command::VmAuthority { id: VM, if_generation, change });
+    let run_file = |host: &Host, name: &str| host.paths().run_dir.join(name);
+    until("the guest to rely on the partner", || run_file(&pair.one, "disk-0.partner").exists()).await;
+    serial.ask("w", "b").await;
+    let guest = pair.one.qemu_pid();
+
+    pair.one.kill_am();
+    pair.two.power_cut();
+    std::fs::remove_file(run_file(&pair.two, "disk-0.instance")).unwrap();
+    pair.two.start_am();
+    pair.one.start_am();
+    until("the guest's end", || pair.one.qemu_pid() != guest).await;
+    assert!(pair.one.log().contains("DiskSetBack"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -26,6 +26,11 @@ fn nothing_that_was_seen_is_undone_and_memory_and_disk_belong_together() {
 }
 
 #[test]
+fn a_new_process_with_an_old_record_notices_that_the_only_good_replica_has_lost_writes() {
+    _ = run(1_798_621_110_004_233);
+}
+
+#[test]
 fn no_forecast_for_a_failed_storage_promises_too_much() {
     let mut fates = Vec::new();
     for_each_seed(schedules(1_000), |seed| fates.extend(forecast(seed)));

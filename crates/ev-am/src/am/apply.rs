@@ -100,6 +100,7 @@ impl Am {
     pub(super) async fn set_roles(&mut self, role: Role) {
         let vm = self.keeper.vm();
         tracing::info!(generation = %vm.authority.generation, ?role, power = ?vm.authority.power, "acting on a record");
+        self.keep_record();
         // Before the disks change their role: what of it was decided is applied, and the old active side has no say any more.
         self.leave_standby(role).await;
         self.act_on_disks();

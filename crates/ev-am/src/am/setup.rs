@@ -169,6 +169,7 @@ impl Am {
     async fn take_up(&mut self) -> Stay {
         self.follow_features();
         let left = self.look().await;
+        self.take_kept_record(left.guest.is_some());
         let mut report = self.report();
         let since = left.marker.as_ref().map_or(Generation::NONE, |marker| marker.since);
         if left.guest.is_some() {

@@ -7,7 +7,7 @@ use ev_core::report::{DiskReport, ReplicaState};
 use super::disk::geometry;
 use super::host::{Life, Qemu};
 use super::world::{DISK, World};
-use crate::mirror::host::Process;
+use crate::mirror::host::{INSTANCES_APART, Process};
 
 impl World {
     /// The storage of a host fails, unless the other host's did, or has no room: with both gone there is nothing to be kept.
@@ -101,7 +101,7 @@ impl World {
         }
         self.trace(|| format!("host {index} opens its disk again"));
         self.drop_disk_link(index);
-        self.instances += 1;
+        self.instances += INSTANCES_APART;
         let instance = self.instances;
         let node = &mut self.nodes[index];
         node.storage.kill_process(false, &mut self.rng);

@@ -10,6 +10,7 @@ use ev_core::report::EndCause;
 use super::disk::geometry;
 use super::host::{Am, Asked, Life, Memory, Node, Qemu};
 use super::world::{GRACE, InFlight, World};
+use crate::mirror::host::INSTANCES_APART;
 
 impl World {
     /// Tells a host's keeper what happened and does what it asks for. A host that stands still or is down hears nothing.
@@ -57,6 +58,10 @@ impl World {
     }
 
     fn set_roles(&mut self, index: usize, role: Role) {
+        let node = &mut self.nodes[index];
+        if let Some(record) = node.am.as_ref().and_then(|am| am.keeper.record_to_keep()) {
+            node.kept_record = Some(record.clone());
+        }
         let Some(am) = &mut self.nodes[index].am else { return };
         let record = &am.keeper.vm().authority;
         let goes_on = matches!(role, Role::Coordinator { .. })
@@ -145,14 +150,18 @@ impl World {
     pub(super) fn start_am(&mut self, index: usize) {
         let vm = if self.rng.per_mille(500) { self.vm().clone() } else { self.first_vm() };
         let level3 = self.vm().sends_memory();
-        self.instances += 1;
+        self.instances += INSTANCES_APART;
         let (instance, now_ms) = (self.instances, self.now_ms);
-        let Node { id, started, note, qemu, storage, next_report_ms, .. } = &mut self.nodes[index];
+        let Node { id, started, note, kept_record, qemu, storage, next_report_ms, .. } = &mut self.nodes[index];
         storage.start_process(geometry(), instance);
         *next_report_ms = now_ms;
         let mut keeper = Keeper::new(*id, GRACE, vm, *started);
         if self.state.features >= FeatureLevel::LAST_HOSTS {
             keeper.allow_last_host();
+        }
+        kept_record.take_if(|_| qemu.is_none());
+        if let Some(kept) = kept_record.clone() {
+            keeper.take_kept_record(kept);
         }
         let unproposed = qemu.as_ref().zip(note.clone()).and_then(|(qemu, noted)| keeper.take_note(qemu.since, noted));
         let attached = qemu.as_mut().map(|qemu| {

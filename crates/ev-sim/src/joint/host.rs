@@ -146,6 +146,8 @@ pub(super) struct Node {
     pub started: Generation,
     /// What the AM has noted for the next process, as the last host.
     pub note: Option<Authority>,
+    /// The record that the AM has kept for the next process, while its guest relies on the partner.
+    pub kept_record: Option<Authority>,
     pub next_report_ms: u64,
     /// When what was not flushed was lost here, or what a replica had staged.
     pub lost_ms: u64,
@@ -164,6 +166,7 @@ impl Node {
             qemu: None,
             started: Generation::NONE,
             note: None,
+            kept_record: None,
             next_report_ms: 0,
             lost_ms: 0,
         }

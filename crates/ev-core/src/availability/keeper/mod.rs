@@ -197,6 +197,19 @@ impl Keeper {
         self.last_host.holds(&self.vm.authority, self.host).then_some(self.vm.authority.generation)
     }
 
+    /// The record that must be kept for the next process before the disks learn of it, because the guest relies on a replica of the
+    /// partner alone. Under an older record, a disk would forget which instance of that replica has the guest's writes.
+    #[must_use]
+    pub fn record_to_keep(&self) -> Option<&Authority> {
+        let record = &self.vm.authority;
+        (self.is_active() && !record.holds_all_good(self.host)).then_some(record)
+    }
+
+    /// Takes in what an earlier process has kept of [`Self::record_to_keep`], before [`Event::Attached`].
+    pub fn take_kept_record(&mut self, kept: Authority) {
+        self.adopt_record(kept);
+    }
+
     /// The newest record known.
     #[must_use]
     pub fn vm(&self) -> &Vm {
