@@ -86,6 +86,7 @@ async fn a_running_guest_without_a_marker_ends_before_another_one_starts() {
     until("a new start", || pool.since().is_some_and(|new| new > since)).await;
     until_guest(&pool, ONE, "the guest's restart", running).await;
     assert_ne!(host.qemu_pid(), qemu);
+    until("the start in the log", || host.log()[log_before..].contains("starting the guest")).await;
     let log = host.log().split_off(log_before);
     let (end, start) = (log.find("the guest has ended"), log.find("starting the guest"));
     assert!(end.is_some() && end < start, "a second guest was to start beside the first one");
@@ -140,7 +141,7 @@ async fn a_killed_qemu_is_reported_and_started_again_under_a_new_record() {
     assert_ne!(host.qemu_pid(), Some(qemu));
     let starts = pool.history().iter().filter(|(change, _)| matches!(change, AuthorityChange::Start { .. })).count();
     assert_eq!(starts, 2);
-    assert!(host.log().contains("killed by signal 9"), "{}", host.log());
+    host.until_logged("killed by signal 9").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -226,7 +227,7 @@ async fn a_host_that_thaws_after_its_guest_was_given_away_ends_it() {
     pool.set_alive(ONE, true);
     until("the old guest's end", || host.qemu_pid().is_none()).await;
     until("the report", || pool.report(ONE).is_some_and(|report| report.guest == GuestState::Absent)).await;
-    assert!(host.log().contains("Superseded"), "{}", host.log());
+    host.until_logged("Superseded").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -266,7 +266,7 @@ async fn a_new_am_with_an_old_record_ends_a_guest_whose_only_good_replica_has_lo
     pair.two.start_am();
     pair.one.start_am();
     until("the guest's end", || pair.one.qemu_pid() != guest).await;
-    assert!(pair.one.log().contains("DiskSetBack"));
+    pair.one.until_logged("DiskSetBack").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

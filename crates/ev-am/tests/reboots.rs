@@ -38,7 +38,8 @@ async fn a_guest_that_reboots_starts_again_at_once_in_a_new_qemu() {
         serial = Serial::connect(&host).await;
         serial.wake().await;
     }
-    assert!(host.log().contains("GuestReboot") && !host.log().contains("Crashed"), "{}", host.log());
+    host.until_logged("GuestReboot").await;
+    assert!(!host.log().contains("Crashed"), "{}", host.log());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -174,6 +174,11 @@ impl Host {
         }
     }
 
+    /// The AM writes its log on another thread, so a line can come after what it describes.
+    pub async fn until_logged(&self, text: &str) {
+        until(&format!("{text:?} in the log"), || self.log().contains(text)).await;
+    }
+
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.folder.join("am.log")).unwrap_or_default()
     }
