@@ -15,7 +15,7 @@ use ev_wire::am::{AmAnswer, AmCall};
 use uuid::Uuid;
 
 use crate::support::path::Path;
-use crate::support::pool::{DISK, FIRMWARE_DISK, ONE, Pool, TWO, VM};
+use crate::support::pool::{Answers, DISK, FIRMWARE_DISK, ONE, Pool, TWO, VM};
 use crate::support::{Host, Serial, running, until, until_guest};
 
 /// Two hosts, and between them two paths in each direction.
@@ -246,27 +246,63 @@ async fn a_killed_am_of_the_active_side_holds_up_the_disk_and_loses_nothing() {
     assert!(pair.replicas_are_alike());
 }
 
+fn run_file(host: &Host, name: &str) -> std::path::PathBuf {
+    host.paths().run_dir.join(name)
+}
+
 /// `evd` writes `am.json` from its own pool state, which can be behind the records that the pool master has sent to the AM.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_new_am_with_an_old_record_ends_a_guest_whose_only_good_replica_has_lost_writes() {
+async fn relying_on_the_partner_with_an_old_configuration() -> (Pair, Serial) {
     let (mut pair, mut serial) = Pair::running().await;
     serial.ask("r", "a").await;
     pair.configure();
     let (if_generation, change) =
         (pair.pool.vm().authority.generation, AuthorityChange::ReplicaLost { disk: DISK, host: ONE });
     pair.pool.command(Command::VmAuthority { id: VM, if_generation, change });
-    let run_file = |host: &Host, name: &str| host.paths().run_dir.join(name);
     until("the guest to rely on the partner", || run_file(&pair.one, "disk-0.partner").exists()).await;
     serial.ask("w", "b").await;
-    let guest = pair.one.qemu_pid();
-
     pair.one.kill_am();
-    pair.two.power_cut();
-    std::fs::remove_file(run_file(&pair.two, "disk-0.instance")).unwrap();
-    pair.two.start_am();
+    (pair, serial)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_am_with_an_old_record_ends_a_guest_whose_only_good_replica_has_lost_writes() {
+    for emptied in [None, Some("kept-record.json"), Some("disk-0.partner")] {
+        let (mut pair, _serial) = relying_on_the_partner_with_an_old_configuration().await;
+        let guest = pair.one.qemu_pid();
+        if let Some(name) = emptied {
+            std::fs::write(run_file(&pair.one, name), "").unwrap();
+        }
+        pair.two.power_cut();
+        std::fs::remove_file(run_file(&pair.two, "disk-0.instance")).unwrap();
+        pair.two.start_am();
+        pair.one.start_am();
+        until(&format!("the guest's end ({emptied:?})"), || pair.one.qemu_pid() != guest).await;
+        pair.one.until_logged("DiskSetBack").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_kept_record_alone_does_not_end_the_guest() {
+    let (mut pair, mut serial) = relying_on_the_partner_with_an_old_configuration().await;
+    let guest = pair.one.qemu_pid();
+    std::fs::write(run_file(&pair.one, "kept-record.json"), "{").unwrap();
     pair.one.start_am();
-    until("the guest's end", || pair.one.qemu_pid() != guest).await;
-    pair.one.until_logged("DiskSetBack").await;
+    serial.ask("r", "b").await;
+    assert_eq!(pair.one.qemu_pid(), guest);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_kept_record_outlasts_an_am_that_cannot_take_up_the_guest() {
+    let (mut pair, _serial) = relying_on_the_partner_with_an_old_configuration().await;
+    let (pid_file, records) = (pair.one.paths().pid_file(), |host: &Host| host.log().matches("acting on").count());
+    let (pid, records_before) = (std::fs::read(&pid_file).unwrap(), records(&pair.one));
+    pair.pool.set_answers(Answers::NotMaster);
+    std::fs::write(&pid_file, "").unwrap();
+    pair.one.start_am();
+    until("the new AM to act", || records(&pair.one) > records_before).await;
+    std::fs::write(&pid_file, pid).unwrap();
+    assert!(pair.one.log().contains("can't be taken up"));
+    assert!(run_file(&pair.one, "kept-record.json").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]

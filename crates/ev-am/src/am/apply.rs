@@ -118,6 +118,9 @@ impl Am {
 
     /// Brings the disks in line with the newest record, and makes what is missing as far as that allows.
     pub(super) fn act_on_disks(&mut self) {
+        if self.keeper.doubts_record() {
+            return;
+        }
         let vm = self.keeper.vm().clone();
         for change in self.disks.act(&vm) {
             let sent = self.master.propose(self.config.vm_id, vm.authority.generation, change.clone());

@@ -8,19 +8,25 @@ impl Am {
     /// To be called before the disks learn of the newest record.
     pub(super) fn keep_record(&self) {
         let Some(record) = self.keeper.record_to_keep() else { return };
-        if let Err(error) = note::write(&self.paths.kept_record(), record) {
-            tracing::warn!(%error, "cannot keep the record for the next process: check the run folder");
+        let path = self.paths.kept_record();
+        if let Err(error) = note::write(&path, record) {
+            // The next process doubts its record if the file is empty. Such a file needs no room.
+            let is_emptied = std::fs::File::create(&path).is_ok();
+            tracing::warn!(%error, is_emptied, "cannot keep the record for the next process: check the run folder");
         }
     }
 
     /// To be called before the disks have a role. Without a running guest, nothing relies on the record.
-    pub(super) fn take_kept_record(&mut self, has_guest: bool) {
+    pub(super) fn take_kept_record(&mut self, may_have_guest: bool) {
         let path = self.paths.kept_record();
-        let kept = if has_guest { note::read(&path) } else { note::remove(&path).map(|()| None) };
+        let kept = if may_have_guest { note::read(&path) } else { note::remove(&path).map(|()| None) };
         match kept {
             Ok(Some(record)) => self.keeper.take_kept_record(record),
             Ok(None) => {}
-            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot use the record of an earlier process"),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "cannot use the kept record; the disks wait for a lease");
+                self.keeper.doubt_record();
+            }
         }
     }
 }

@@ -75,6 +75,8 @@ const UNWATCHED_SHUTDOWN: End = End { cause: EndCause::GuestShutdown, clean: fal
 struct Left {
     marker: Option<Started>,
     guest: Option<Guest>,
+    /// Also if it can't be taken up.
+    may_have_guest: bool,
 }
 
 /// What the Availability Manager's task hears, and the ends that its helpers speak into.
@@ -169,7 +171,7 @@ impl Am {
     async fn take_up(&mut self) -> Stay {
         self.follow_features();
         let left = self.look().await;
-        self.take_kept_record(left.guest.is_some());
+        self.take_kept_record(left.may_have_guest);
         let mut report = self.report();
         let since = left.marker.as_ref().map_or(Generation::NONE, |marker| marker.since);
         if left.guest.is_some() {
@@ -201,18 +203,17 @@ impl Am {
 
     async fn look(&self) -> Left {
         let marker = started::read(&self.paths.started()).ok().flatten();
-        let guest = match Guest::attach(&self.guest_paths()).await {
-            Ok(guest) => guest,
+        match Guest::attach(&self.guest_paths()).await {
+            Ok(Some(found)) => {
+                let guest = without_waiting(found).await;
+                Left { marker, may_have_guest: guest.is_some(), guest }
+            }
+            Ok(None) => Left { marker, guest: None, may_have_guest: false },
             Err(error) => {
                 tracing::error!(%error, "a QEMU of this VM may be running but can't be taken up");
-                None
+                Left { marker, guest: None, may_have_guest: true }
             }
-        };
-        let guest = match guest {
-            Some(guest) => without_waiting(guest).await,
-            None => None,
-        };
-        Left { marker, guest }
+        }
     }
 
     /// Takes up a running QEMU. The keeper hears of it before it hears of any record or lease: else it would start a second guest where

@@ -30,7 +30,7 @@ const VERSION: &str = "1";
 
 /// The number for this opening of the replica. What the page cache holds is not trusted from here on.
 pub fn of_opening(spec: &DiskSpec, replica: &File) -> io::Result<u64> {
-    let kept = spec.instance.as_deref().and_then(read).filter(|_| cache::is_marked(replica));
+    let kept = spec.instance.as_deref().and_then(|path| read(path).ok()?).filter(|_| cache::is_marked(replica));
     if let Some(number) = kept {
         match cache::forget_all(replica) {
             Ok(()) => return Ok(number),
@@ -67,8 +67,14 @@ pub fn forget(spec: &DiskSpec) {
 }
 
 /// The instance of the partner's replica on which the running guest relies, as the last process on this host has noted.
+///
+/// If the note can't be read, this is a number that no partner has. So a guest that relies on the partner starts again.
 pub fn relied_on(spec: &DiskSpec) -> Option<u64> {
-    read(&partners(spec)?)
+    let path = partners(spec)?;
+    read(&path).unwrap_or_else(|error| {
+        tracing::warn!(path = %path.display(), %error, "cannot read on which replica the guest relies");
+        Some(drawn())
+    })
 }
 
 /// Notes it for the next process. `None`: the guest does not rely on the partner.
@@ -98,11 +104,17 @@ fn write(path: &Path, number: u64) -> io::Result<()> {
     fs::rename(&aside, path)
 }
 
-fn read(path: &Path) -> Option<u64> {
-    let (text, boot) = (fs::read_to_string(path).ok()?, kernel_boot().ok()?);
-    let mut words = text.split(' ');
-    let is_known = words.next() == Some(VERSION) && words.next() == Some(boot.to_string().as_str());
-    words.next().filter(|_| is_known)?.parse().ok()
+/// `None`: there is no such file of the present boot.
+fn read(path: &Path) -> io::Result<Option<u64>> {
+    let text = match fs::read_to_string(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        text => text?,
+    };
+    let [VERSION, boot, number] = text.split(' ').collect::<Vec<_>>()[..] else {
+        return Err(io::ErrorKind::InvalidData.into());
+    };
+    let number = number.parse().map_err(io::Error::other)?;
+    Ok((boot == kernel_boot()?.to_string()).then_some(number))
 }
 
 /// A number that no other opening of a replica has.
@@ -162,6 +174,18 @@ mod tests {
         assert_eq!(open(&spec).1, number);
         forget(&spec);
         assert_ne!(open(&spec).1, number);
+    }
+
+    #[test]
+    fn a_damaged_note_of_the_partners_number_is_not_taken_for_none() {
+        let (_folder, spec) = replica();
+        assert_eq!(relied_on(&spec), None);
+        rely_on(&spec, Some(7)).unwrap();
+        assert_eq!(relied_on(&spec), Some(7));
+        for damaged in [&b""[..], b"1 boot", b"1 boot x", b"2 boot 7", b"\xff"] {
+            fs::write(partners(&spec).unwrap(), damaged).unwrap();
+            assert!(relied_on(&spec).is_some_and(|number| number != 7), "{damaged:?}");
+        }
     }
 
     #[test]

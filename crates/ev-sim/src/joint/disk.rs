@@ -55,7 +55,7 @@ impl World {
         let (here, there) = (self.nodes[index].id, self.nodes[1 - index].id);
         let now = self.nodes[index].clock(self.now_ms);
         let node = &mut self.nodes[index];
-        let Some(am) = &node.am else { return };
+        let Some(am) = node.am.as_ref().filter(|am| !am.keeper.doubts_record()) else { return };
         let record = &am.keeper.vm().authority;
         let Some(active) = record.active else { return };
         let generation = record.generation;

@@ -160,8 +160,11 @@ impl World {
             keeper.allow_last_host();
         }
         kept_record.take_if(|_| qemu.is_none());
-        if let Some(kept) = kept_record.clone() {
-            keeper.take_kept_record(kept);
+        match kept_record.clone() {
+            // The file can't be read. No random number decides that, so that known seeds keep their schedules.
+            Some(_) if now_ms.is_multiple_of(3) => keeper.doubt_record(),
+            Some(kept) => keeper.take_kept_record(kept),
+            None => {}
         }
         let unproposed = qemu.as_ref().zip(note.clone()).and_then(|(qemu, noted)| keeper.take_note(qemu.since, noted));
         let attached = qemu.as_mut().map(|qemu| {

@@ -109,6 +109,8 @@ pub struct Keeper {
     /// No pause for want of a lease before this time.
     first_lease_until: Option<Instant>,
     past: Past,
+    /// See [`Keeper::doubt_record`].
+    doubts_record: bool,
     last_host: LastHost,
     /// The durable marker: the newest `since` under which a guest was started here.
     started: Generation,
@@ -150,6 +152,7 @@ impl Keeper {
             denied_since: None,
             first_lease_until: None,
             past: Past::Own,
+            doubts_record: false,
             last_host: LastHost::new(),
             started,
             unmarked: false,
@@ -208,6 +211,18 @@ impl Keeper {
     /// Takes in what an earlier process has kept of [`Self::record_to_keep`], before [`Event::Attached`].
     pub fn take_kept_record(&mut self, kept: Authority) {
         self.adopt_record(kept);
+    }
+
+    /// What an earlier process has kept can't be read. So the disks learn of no record until a lease proves it current, or the guest
+    /// ends. To be called before [`Event::Attached`].
+    pub fn doubt_record(&mut self) {
+        self.doubts_record = true;
+    }
+
+    /// Whether the disks must not act on the newest record known. See [`Self::doubt_record`].
+    #[must_use]
+    pub fn doubts_record(&self) -> bool {
+        self.doubts_record
     }
 
     /// The newest record known.

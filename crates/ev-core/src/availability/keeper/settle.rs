@@ -18,6 +18,7 @@ impl Keeper {
             }
             return;
         }
+        self.settle_doubt(now);
         self.settle_roles(out);
         self.settle_wishes(now, out);
         self.settle_note(out);
@@ -153,7 +154,15 @@ impl Keeper {
         }
     }
 
+    fn settle_doubt(&mut self, now: Instant) {
+        let lives = self.guest.alive_since().is_some() && !matches!(self.guest, Guest::Ending { .. });
+        self.doubts_record &= lives && !(self.keeps_ordered_guest() && self.lease_is_valid(now));
+    }
+
     fn settle_roles(&mut self, out: &mut Vec<Action>) {
+        if self.doubts_record {
+            return;
+        }
         let record = &self.vm.authority;
         let role = if self.is_active() {
             let partner = self.vm.hosts.iter().copied().find(|host| *host != self.host);

@@ -92,6 +92,21 @@ fn a_guest_that_is_found_running_is_not_paused_while_its_first_lease_is_on_its_w
     assert!(pauses(&bench.at(2_950, Event::Tick)));
 }
 
+#[test]
+fn under_a_doubted_record_the_disks_get_no_role_until_there_is_a_lease_or_the_guest_has_ended() {
+    let sets_roles = |actions: Vec<Action>| actions.iter().any(|action| matches!(action, Action::SetRoles { .. }));
+    let leased = Event::Directive { asked_at: at(30), lease: Some(LEASE) };
+    for end_of_doubt in [leased, Event::Ended { cause: EndCause::GuestShutdown, clean: false }] {
+        let mut state = protected();
+        state.start(1, H1, true);
+        let mut bench = Bench::new(H1, state);
+        bench.keeper.doubt_record();
+        assert!(!sets_roles(bench.at(0, Event::Attached { since: on_since(&bench), paused: Paused::No })));
+        assert!(!sets_roles(bench.at(20, Event::Directive { asked_at: at(20), lease: None })));
+        assert!(sets_roles(bench.at(30, end_of_doubt)));
+    }
+}
+
 /// Its marker is gone, so nobody knows of which record it is. It may be an old one.
 #[test]
 fn a_running_guest_without_a_marker_ends_before_another_one_starts_under_a_new_record() {
