@@ -10,7 +10,7 @@ impl Am {
         let Some(record) = self.keeper.record_to_keep() else { return };
         let path = self.paths.kept_record();
         if let Err(error) = note::write(&path, record) {
-            // The next process doubts its record if the file is empty. Such a file needs no room.
+            // An empty file needs no room, and makes the next process wait for a lease before its disks act.
             let is_emptied = std::fs::File::create(&path).is_ok();
             tracing::warn!(%error, is_emptied, "cannot keep the record for the next process: check the run folder");
         }

@@ -75,7 +75,7 @@ const UNWATCHED_SHUTDOWN: End = End { cause: EndCause::GuestShutdown, clean: fal
 struct Left {
     marker: Option<Started>,
     guest: Option<Guest>,
-    /// Also if it can't be taken up.
+    /// True also if a QEMU may be running that this process can't attach to.
     may_have_guest: bool,
 }
 
