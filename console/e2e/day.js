@@ -1,5 +1,5 @@
-// Measures a page that stays open for hours of a busy pool's traffic: node day.js RECORDING HOURS
-// RECORDING has the lines that `GET /v1/stream` has told in some seconds.
+// Measures a page that stays open for hours of a busy pool's traffic: node day.js RECORDING FROM HOURS
+// RECORDING has the lines that `GET /v1/stream` has told in some seconds. The growth of memory counts from the end of the hour FROM.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open, signIn } from "./browser.js";
@@ -16,7 +16,7 @@ const NOTED_EVERY = 4;
 /** How long each page is looked at for its longest task. */
 const LOOKED_AT_MS = 3_000;
 
-const [recording, hours] = process.argv.slice(2);
+const [recording, from, hours] = process.argv.slice(2);
 const traffic = new Traffic(readFileSync(recording, "utf8"));
 const playback = new Playback(traffic);
 const address = await playback.start();
@@ -67,16 +67,15 @@ async function longestTaskMs() {
   return tasks.reduce((longest, { dur, tdur }) => Math.max(longest, tdur ?? dur), 0) / 1_000;
 }
 
-// In the first hour, the page fills all that it keeps.
-await passHour();
+for (let hour = 1; hour <= Number(from); hour++) await passHour();
 const before = await memoryBytes();
 const sizes = [before];
-for (let hour = 2; hour <= Number(hours); hour++) {
+for (let hour = Number(from) + 1; hour <= Number(hours); hour++) {
   await passHour();
   if (hour % NOTED_EVERY === 0 || hour === Number(hours)) sizes.push(await memoryBytes());
 }
 // A leak grows all day. The code that the browser compiles grows only at first.
-console.error(`megabytes after the first hour, and every ${NOTED_EVERY} hours: ${sizes.map((bytes) => (bytes / 1e6).toFixed(1)).join(" ")}`);
+console.error(`megabytes after hour ${from}, and every ${NOTED_EVERY} hours: ${sizes.map((bytes) => (bytes / 1e6).toFixed(1)).join(" ")}`);
 const growth = (sizes.at(-1) / before - 1) * 100;
 const longest = await longestTaskMs();
 

@@ -83,8 +83,9 @@ async fn a_page_stays_small_and_quick_however_long_it_is_open() {
     }
     // From here on, the browser has the machine for itself.
     drop((reports, pool));
-    let hours = if result.is_some() { "24" } else { "3" };
-    measured.append(&mut measure("day.js", &[recording.to_str().unwrap(), hours]).await);
+    // For about four hours the browser compiles code, and the page fills up. How much of that is done after one hour varies with the load.
+    let (from, hours) = if result.is_some() { ("1", "24") } else { ("4", "6") };
+    measured.append(&mut measure("day.js", &[recording.to_str().unwrap(), from, hours]).await);
     if let Some(file) = result {
         // The benchmark compares the figures with the budgets itself, after it has shown them.
         return std::fs::write(file, serde_json::to_vec(&measured).unwrap()).unwrap();
