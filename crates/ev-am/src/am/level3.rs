@@ -18,7 +18,7 @@ use ev_wire::lease::HeardFile;
 use super::devices::DeviceChange;
 use super::part::{Part, RunningGuest};
 use super::{Am, Stay, WentOn};
-use crate::checkpoint::active::{Active, ActiveNotice, ActiveSpec, Limits, Origin, Wish};
+use crate::checkpoint::active::{Active, ActiveNotice, ActiveSpec, Limits, Obstacle, Origin, Wish};
 use crate::checkpoint::waiting::{DiskNotice, MakeSpec, TakenOver, Waiting, WaitingSpec};
 use crate::guest::GuestTask;
 use crate::links::{Channel, Stream};
@@ -153,33 +153,32 @@ impl Am {
     }
 
     fn level3_wish(&self) -> Wish {
-        let no = |why: &str| Wish::No(why.to_owned());
         // Two captures would take written pages from each other.
         if self.is_measuring() {
-            return no("a measurement of Level 3 must end first");
+            return Wish::No(Obstacle::Measuring);
         }
         if let Some(why) = self.changing.as_ref().and_then(DeviceChange::forbids_checkpoints) {
-            return no(why);
+            return Wish::No(Obstacle::DeviceChange(why.to_owned()));
         }
         if !self.vm().sends_memory() {
-            return no(Wish::NOT_ASKED);
+            return Wish::No(Obstacle::NotAsked);
         }
         if !matches!(self.keeper.guest_state(), GuestState::Running { .. }) {
-            return no("the guest does not run");
+            return Wish::No(Obstacle::GuestNotRunning);
         }
         if self.vm().config.disks.is_empty() {
-            return no("the VM has no disk, so that nothing tells the standby from one that was lost");
+            return Wish::No(Obstacle::NoDisk);
         }
         if let Some(disk) = self.disks.out_of_step() {
-            return Wish::No(format!("disk {disk} is not in step on both hosts"));
+            return Wish::No(Obstacle::OutOfStep(disk));
         }
         let record = &self.vm().authority;
         let partner = self.vm().hosts.iter().find(|other| **other != self.config.host);
         if !partner.is_some_and(|partner| record.holds_all_good(*partner)) {
-            return no("the record does not count on the partner's replicas yet");
+            return Wish::No(Obstacle::PartnerNotGood);
         }
         if !self.partner_heard {
-            return no("the partner's AM is not heard");
+            return Wish::No(Obstacle::PartnerSilent);
         }
         Wish::Yes
     }

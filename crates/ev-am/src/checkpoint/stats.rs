@@ -8,6 +8,8 @@ use ev_core::checkpoint::Epoch;
 use ev_core::report::{Level3Report, Level3State, MemoryProgress};
 use ev_net::OutputHold;
 
+use super::active::End;
+
 /// Pauses that are remembered.
 const PAUSES_MAX: usize = 1024;
 /// Rates are over this time.
@@ -54,9 +56,9 @@ pub struct Stats {
     /// When the guest's memory began to be sent, how much of it was sent, and how much there is.
     fill: Option<(Instant, u64, u64)>,
     confirmed: Epoch,
-    pub last_end: Option<String>,
+    pub last_end: Option<End>,
     /// See [`Level3Report::not_loaded`].
-    pub not_loaded: Option<String>,
+    pub not_loaded: Option<End>,
     blackout: Option<Duration>,
 }
 
@@ -137,8 +139,8 @@ impl Stats {
             latency_median_us: added.map_or(0, |added| added.median_us),
             latency_p99_us: added.map_or(0, |added| added.p99_us),
             lag_median_us: percentile(&self.lags.iter().copied().collect::<Vec<_>>(), 50),
-            last_end: self.last_end.clone(),
-            not_loaded: self.not_loaded.clone(),
+            last_end: self.last_end.as_ref().map(End::to_string),
+            not_loaded: self.not_loaded.as_ref().map(End::to_string),
             blackout_us: self.blackout.map(micros),
             memory,
         }

@@ -24,9 +24,9 @@ use tokio::sync::{Notify, mpsc};
 use super::pauses::DiskPauses;
 use super::snapshot::SnapshotOrders;
 use super::timer::Timer;
-use super::troubles::{MISSED, Troubles};
+use super::troubles::Troubles;
 use super::work::{self, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
-use super::{ActiveNotice, ActiveSpec, Order, Origin, Wish};
+use super::{ActiveNotice, ActiveSpec, End, Obstacle, Order, Origin, Wish};
 use crate::checkpoint::lane::Lane;
 use crate::checkpoint::stats::{Board, Stats};
 use crate::checkpoint::turns::Turn;
@@ -46,7 +46,6 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(100);
 const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LAST: Duration = Duration::from_secs(30);
 const LASTED: Duration = Duration::from_secs(10);
-const DISK_LINK_LOST: &str = "a disk's link was lost";
 
 pub struct Driver {
     spec: ActiveSpec,
@@ -129,7 +128,7 @@ impl Driver {
             waits,
             output_waits: None,
             heard,
-            wish: Wish::No("it is being prepared".to_owned()),
+            wish: Wish::No(Obstacle::Preparing),
             is_moving: false,
             goal: Goal::Protect,
             lane: None,
@@ -206,7 +205,7 @@ impl Driver {
     fn tick(&mut self) {
         self.ask_for_streams();
         // A person who raises the level again, or moves the VM, does not wait because of earlier sessions.
-        if matches!(&self.wish, Wish::No(why) if why == Wish::NOT_ASKED) {
+        if self.wish == Wish::No(Obstacle::NotAsked) {
             (self.retry_at, self.retry_pause) = (Instant::now(), RETRY_FIRST);
             self.drop_unused_memory_stream();
         }
@@ -259,13 +258,13 @@ impl Driver {
 
     fn state(&self) -> Level3State {
         match (self.engine.phase(), &self.wish) {
-            (Phase::Off, Wish::No(why)) => Level3State::Simplex(why.clone()),
+            (Phase::Off, Wish::No(why)) => Level3State::Simplex(why.to_string()),
             (Phase::Off, Wish::Yes) if !self.linked => {
                 Level3State::Simplex("the partner's AM is not linked for checkpoints".to_owned())
             }
             (Phase::Off, Wish::Yes) if let Some(position) = self.turn.position() => Level3State::Queued { position },
             (Phase::Off, Wish::Yes) => {
-                let last = self.stats.last_end.as_deref().unwrap_or("none was begun yet");
+                let last = self.stats.last_end.as_ref().map_or_else(|| "none was begun yet".to_owned(), End::to_string);
                 Level3State::Simplex(format!("the next attempt comes soon; the last one: {last}"))
             }
             (Phase::Filling, _) => Level3State::Synchronising,
@@ -291,7 +290,7 @@ impl Driver {
             Order::DiskLinkDown => {
                 // A session that writes ahead does not outlive a disk's link: what was on it may be lost.
                 if self.work.is_some() {
-                    self.end_because(DISK_LINK_LOST);
+                    self.end_because(End::DiskLinkLost);
                     self.tell(Event::LinkDown);
                     self.linked = false;
                     self.link();
@@ -318,9 +317,9 @@ impl Driver {
         self.tell(Event::Record(standing));
     }
 
-    fn end_because(&mut self, why: &str) {
+    fn end_because(&mut self, why: End) {
         if let Some(work) = &mut self.work {
-            work.why.get_or_insert_with(|| why.to_owned());
+            work.why.get_or_insert(why);
         }
     }
 
@@ -332,8 +331,8 @@ impl Driver {
     }
 
     /// The session can't go on here.
-    fn failed(&mut self, why: &str) {
-        tracing::warn!(why, "checkpoints can't go on");
+    fn failed(&mut self, why: End) {
+        tracing::warn!(why = why.to_string(), "checkpoints can't go on");
         self.end_because(why);
         self.not_captured();
     }
@@ -361,13 +360,13 @@ impl Driver {
                 work.free.push(*buffer);
             }
             ShipNotice::Failed { why, .. } => {
-                self.unlink(&format!("the memory stream broke: {why}"));
+                self.unlink(End::MemoryStreamBroke(why));
                 return;
             }
             ShipNotice::Missed { page, .. } => {
-                tracing::error!(page = page.0, "{MISSED}; test this host's memory");
+                tracing::error!(page = page.0, "{}; test this host's memory", End::MissedChange);
                 self.troubles.note_missed();
-                return self.unlink(MISSED);
+                return self.unlink(End::MissedChange);
             }
         }
         self.work_on();
@@ -391,7 +390,7 @@ impl Driver {
                     accelerator: Some(accelerator.to_owned()),
                 });
             }
-            Err(why) => self.failed(&why),
+            Err(why) => self.failed(End::Failed(why)),
         }
     }
 
@@ -399,7 +398,7 @@ impl Driver {
         let Some(work) = &mut self.work else { return };
         let (capture, buffer, report) = match passed {
             Ok(passed) => passed,
-            Err(why) => return self.failed(&why),
+            Err(why) => return self.failed(End::Failed(why)),
         };
         work.capture = Some(capture);
         work.passes += 1;
@@ -407,7 +406,7 @@ impl Driver {
         let session = work.session;
         let sent = work.shipper.as_ref().map(|shipper| shipper.part(Box::new(buffer)));
         if !matches!(sent, Some(Ok(()))) {
-            return self.unlink("what was captured could not be sent");
+            return self.unlink(End::NotSent);
         }
         if report.pages > PASS_PAGES_MIN && work.passes < FILL_PASSES_MAX {
             work.pending = Some(Pending::Pass);
@@ -496,7 +495,7 @@ impl Driver {
         self.stats.begin();
         let Some(disks) = all(&self.spec.disks) else {
             self.work = Some(Work::new(session, Vec::new()));
-            return self.failed("a disk is not in service");
+            return self.failed(End::DiskOutOfService);
         };
         self.work = Some(Work::new(session, disks));
         let (guest, inner) = (self.spec.guest.clone(), self.inner.clone());
@@ -511,13 +510,11 @@ impl Driver {
         let Some(work) = self.work.take() else { return };
         self.troubles.note_tracking(None);
         let why = work.why.clone().unwrap_or_else(|| match &self.wish {
-            Wish::No(why) => why.clone(),
-            Wish::Yes if work.last_epoch.is_some() && self.goal == Goal::HandOver => {
-                "the new host did not answer in time".to_owned()
-            }
-            Wish::Yes if self.goal == Goal::Release => Wish::NOT_ASKED.to_owned(),
-            Wish::Yes if !work.opened => "the standby was silent, or a host took too long to prepare".to_owned(),
-            Wish::Yes => "the standby was silent, or the pool counts on it no more".to_owned(),
+            Wish::No(why) => End::Obstacle(why.clone()),
+            Wish::Yes if work.last_epoch.is_some() && self.goal == Goal::HandOver => End::NewHostSilent,
+            Wish::Yes if self.goal == Goal::Release => End::Obstacle(Obstacle::NotAsked),
+            Wish::Yes if !work.opened => End::NotOpened,
+            Wish::Yes => End::StandbySilent,
         });
         if self.goal == Goal::HandOver && work.last_epoch.is_some() && !work.is_loaded {
             self.stats.not_loaded = Some(why.clone());
@@ -527,7 +524,7 @@ impl Driver {
         if work.is_loaded || self.goal == Goal::Release {
             tracing::info!(session = %work.session, "the session with the standby is closed");
         } else {
-            tracing::warn!(session = %work.session, why, "the session with the standby is over");
+            tracing::warn!(session = %work.session, why = why.to_string(), "the session with the standby is over");
         }
         if let Some(lane) = &self.lane {
             lane.send(LaneMessage::End { session: work.session });

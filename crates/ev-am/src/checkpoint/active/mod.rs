@@ -6,6 +6,7 @@
 mod driver;
 mod measure;
 mod pauses;
+mod reasons;
 mod snapshot;
 mod timer;
 mod troubles;
@@ -28,6 +29,7 @@ use super::{DiskHandles, QUEUE_MAX};
 use crate::links::{Channel, Stream};
 
 pub use self::measure::{MeasureSpec, Measurement};
+pub use self::reasons::{End, Obstacle};
 pub use self::snapshot::Checkpoints;
 
 /// What the task is made for.
@@ -67,13 +69,7 @@ pub enum Origin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Wish {
     Yes,
-    /// Why not, in words.
-    No(String),
-}
-
-impl Wish {
-    /// The only reason against checkpoints that is no fault.
-    pub const NOT_ASKED: &str = "the VM is not at level 3, and does not move";
+    No(Obstacle),
 }
 
 /// What the task tells the AM.
@@ -174,5 +170,5 @@ impl Drop for Active {
 }
 
 fn first_report() -> Level3Report {
-    Level3Report::new(Level3State::Simplex("it is being prepared".to_owned()))
+    Level3Report::new(Level3State::Simplex(Obstacle::Preparing.to_string()))
 }

@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 
 use ev_vm::ram::Tracking;
 
+use super::reasons::End;
+
 /// The next session mends the standby within minutes. The alert stays for this long, so that somebody sees it.
 const MISSED_SHOWN: Duration = Duration::from_secs(24 * 3_600);
-
-/// Why the session ends.
-pub const MISSED: &str = "a check found a change in the guest's memory that no checkpoint had carried";
 
 const WITH_RECLAIM: &str = "checkpoints search all of the guest's memory, which makes pauses longer, because this host may \
                          swap or reclaim it. Switch off swap, DAMON and NUMA demotion, and then move the VM to the other host";
@@ -44,8 +43,9 @@ impl Troubles {
         let known = self.known();
         let missed = known.missed_at.filter(|at| at.elapsed() < MISSED_SHOWN).map(|_| {
             format!(
-                "{MISSED}, so the standby was dropped and gets the whole memory again. Test this host's memory, and send the \
-                 output of ev diagnose to Evenkeel's developers"
+                "{}, so the standby was dropped and gets the whole memory again. Test this host's memory, and send the \
+                 output of ev diagnose to Evenkeel's developers",
+                End::MissedChange
             )
         });
         let slow = match known.tracking {

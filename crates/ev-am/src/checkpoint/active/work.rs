@@ -16,6 +16,7 @@ use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, 
 use ev_vm::ram::{PartlyDone, PassReport, RamTracker};
 
 use super::pauses::DiskPauses;
+use super::reasons::End;
 use super::snapshot::Marking;
 use crate::checkpoint::lane::LaneEvent;
 
@@ -65,7 +66,7 @@ pub struct Work {
     /// The standby has loaded the guest.
     pub is_loaded: bool,
     /// What is known of why it ends.
-    pub why: Option<String>,
+    pub why: Option<End>,
 }
 
 /// What waits for the capture and a buffer.

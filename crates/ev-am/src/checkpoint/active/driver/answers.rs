@@ -7,7 +7,8 @@ use ev_checkpoint::{LaneMessage, Shipper};
 use ev_core::checkpoint::{Epoch, Event, Session};
 use ev_failpoint::{Step, reach};
 
-use super::{DISK_LINK_LOST, Driver};
+use super::Driver;
+use crate::checkpoint::active::End;
 use crate::checkpoint::lane::LaneEvent;
 
 impl Driver {
@@ -21,7 +22,7 @@ impl Driver {
         match event {
             LaneEvent::Down(_) => {
                 self.lane = None;
-                self.unlink("the link was lost");
+                self.unlink(End::LaneLost);
             }
             LaneEvent::Message(_, LaneMessage::Confirm { session, epoch, echo }) => {
                 if epoch == Epoch::NONE {
@@ -37,10 +38,10 @@ impl Driver {
             LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
                 if self.work.as_ref().is_some_and(|work| work.session == session) {
                     tracing::warn!(%session, why, "the standby can't go on with the session");
-                    self.end_because(&why);
-                } else if self.last_session == Some(session) && self.stats.last_end.as_deref() == Some(DISK_LINK_LOST) {
+                    self.end_because(End::Refused(why));
+                } else if self.last_session == Some(session) && self.stats.last_end == Some(End::DiskLinkLost) {
                     // A standby that refuses also closes the links of its disks, and that can be noticed first.
-                    self.stats.last_end = Some(why);
+                    self.stats.last_end = Some(End::Refused(why));
                 }
                 self.tell(Event::Refused { session });
             }
@@ -68,7 +69,7 @@ impl Driver {
             filling
         });
         if let Err(why) = filling {
-            self.failed(&why);
+            self.failed(End::Failed(why));
         }
     }
 }

@@ -5,6 +5,7 @@ use ev_core::checkpoint::{CLOSING_TIME_MAX, Epoch, Event, Goal, Session};
 use ev_failpoint::{Step, reach};
 
 use super::Driver;
+use crate::checkpoint::active::End;
 use crate::checkpoint::active::work::{Done, Inner};
 use crate::checkpoint::lane::encode_frames;
 
@@ -33,7 +34,7 @@ impl Driver {
     pub(super) fn caught_up(&mut self, session: Session, ok: bool) {
         tracing::debug!(ok, "the disks have answered the request to catch up");
         if !ok {
-            self.end_because("the standby's disks did not catch up");
+            self.end_because(End::NotCaughtUp);
         }
         self.tell(if ok { Event::CaughtUp { session } } else { Event::Refused { session } });
     }

@@ -12,6 +12,7 @@ use ev_vm::checkpoint::{Capture, EpochBuffer};
 use ev_wire::lease::boot_time;
 
 use super::Driver;
+use crate::checkpoint::active::End;
 use crate::checkpoint::active::pauses::{empty_caches, finish_requests, made_durable};
 use crate::checkpoint::active::work::{self, Captured, Done, Inner, Pending};
 use crate::checkpoint::lane::encode_frames;
@@ -126,7 +127,7 @@ impl Driver {
             Done::Durable { epoch, pause } => self.durable(epoch, pause),
             Done::Braked(capture, braked) => self.braked(session, capture, braked),
             // Also of a session that is over: the engine waits for the end of the pause.
-            Done::Captured(_, Err(why)) => self.failed(&why),
+            Done::Captured(_, Err(why)) => self.failed(End::Failed(why)),
             Done::Started(_) | Done::Passed(_) | Done::Flushed(_) | Done::CaughtUp { .. } => {}
         }
     }
@@ -156,7 +157,7 @@ impl Driver {
             work.last_pages = checkpoint.epoch.pages.copies();
             let sent = work.shipper.as_ref().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
             if !matches!(sent, Some(Ok(()))) {
-                self.unlink("what was captured could not be sent");
+                self.unlink(End::NotSent);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ev_core::checkpoint::Event;
 
 use super::Driver;
-use crate::checkpoint::active::{ActiveNotice, Wish};
+use crate::checkpoint::active::{ActiveNotice, End, Obstacle, Wish};
 use crate::checkpoint::lane::Lane;
 use crate::checkpoint::memory_stream;
 use crate::links::{Channel, Stream};
@@ -16,14 +16,14 @@ const ASK_AGAIN: Duration = Duration::from_millis(300);
 impl Driver {
     pub(super) fn take_lane(&mut self, stream: Stream) {
         self.lanes += 1;
-        self.unlink("the lane was replaced");
+        self.unlink(End::LaneReplaced);
         self.lane = Some(Lane::start(self.lanes, stream, self.inner.clone()));
         self.link();
     }
 
     pub(super) fn take_memory(&mut self, stream: Stream) {
         if self.work.as_ref().is_some_and(|work| work.shipper.is_some()) {
-            self.unlink("the memory stream was replaced");
+            self.unlink(End::MemoryStreamReplaced);
         }
         match memory_stream(stream) {
             Ok(stream) => {
@@ -44,7 +44,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn unlink(&mut self, why: &str) {
+    pub(super) fn unlink(&mut self, why: End) {
         if std::mem::replace(&mut self.linked, false) {
             self.end_because(why);
             self.tell(Event::LinkDown);
@@ -66,7 +66,7 @@ impl Driver {
     /// A partner that is no standby closes its end unnoticed. The next session would fail on that stream.
     pub(super) fn drop_unused_memory_stream(&mut self) {
         if self.work.is_none() && self.memory.take().is_some() {
-            self.unlink(Wish::NOT_ASKED);
+            self.unlink(End::Obstacle(Obstacle::NotAsked));
         }
     }
 
