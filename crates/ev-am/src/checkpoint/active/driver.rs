@@ -25,7 +25,7 @@ use super::pauses::DiskPauses;
 use super::snapshot::SnapshotOrders;
 use super::timer::Timer;
 use super::troubles::Troubles;
-use super::work::{self, FILL_PASSES_MAX, Inner, PASS_PAGES_MIN, Pending, Started, Work};
+use super::work::{self, Inner, Pending, Started, Work};
 use super::{ActiveNotice, ActiveSpec, End, Obstacle, Order, Origin, Wish};
 use crate::checkpoint::lane::Lane;
 use crate::checkpoint::stats::{Board, Stats};
@@ -199,7 +199,7 @@ impl Driver {
     /// Whether the standby has confirmed each checkpoint, and holds back no disk write.
     fn is_quiet(&self) -> bool {
         self.engine.running() == self.engine.confirmed().next()
-            && self.work.as_ref().is_some_and(|work| work.disk_bytes() == work.disk_bytes_before)
+            && self.work.as_ref().is_some_and(|work| !work.has_disk_writes())
     }
 
     fn tick(&mut self) {
@@ -215,8 +215,8 @@ impl Driver {
             && self.clock_at.elapsed() >= CLOCK_INTERVAL
         {
             self.clock_at = Instant::now();
-            lane.send(LaneMessage::Clock { session: work.session, reading: boot_time() });
-            if let Some(shipper) = &work.shipper {
+            lane.send(LaneMessage::Clock { session: work.session(), reading: boot_time() });
+            if let Some(shipper) = work.shipper() {
                 self.stats.sent(shipper.counters().pages(), shipper.counters().bytes());
                 self.stats.filled(shipper.filled_bytes());
             }
@@ -319,7 +319,7 @@ impl Driver {
 
     fn end_because(&mut self, why: End) {
         if let Some(work) = &mut self.work {
-            work.why.get_or_insert(why);
+            work.end_because(why);
         }
     }
 
@@ -350,14 +350,12 @@ impl Driver {
             | ShipNotice::Failed { session, .. }
             | ShipNotice::Missed { session, .. } => *session,
         };
-        let Some(work) = self.work.as_mut().filter(|work| work.session == of) else { return };
+        let Some(work) = self.work.as_mut().filter(|work| work.session() == of) else { return };
         match notice {
-            ShipNotice::Filled { .. } => work.pending = Some(Pending::Pass),
+            ShipNotice::Filled { .. } => work.want(Pending::Pass),
             ShipNotice::Sent { buffer, .. } => {
                 tracing::trace!("sent");
-                // A buffer that is not used gives its memory back only when it is cleared.
-                work.free.iter_mut().for_each(EpochBuffer::clear);
-                work.free.push(*buffer);
+                work.take_buffer_back(*buffer);
             }
             ShipNotice::Failed { why, .. } => {
                 self.unlink(End::MemoryStreamBroke(why));
@@ -376,13 +374,10 @@ impl Driver {
         let (Some(work), Some(lane)) = (&mut self.work, &self.lane) else { return };
         match started {
             Ok(Started { capture, processors, buffers, version, devices, accelerator }) => {
-                work.capture = Some(capture);
-                work.processors = Some(processors);
-                work.free = buffers;
-                let Some(shape) = work.shape() else { return };
+                let shape = work.equip(capture, processors, buffers);
                 lane.send(LaneMessage::Begin {
-                    session: work.session,
-                    disks: work.disks.iter().map(|(disk, _)| *disk).collect(),
+                    session: work.session(),
+                    disks: work.disks().iter().map(|(disk, _)| *disk).collect(),
                     shape,
                     qemu: version,
                     machine: self.spec.machine.clone(),
@@ -400,16 +395,14 @@ impl Driver {
             Ok(passed) => passed,
             Err(why) => return self.failed(End::Failed(why)),
         };
-        work.capture = Some(capture);
-        work.passes += 1;
-        work.last_pages = usize::try_from(report.pages).unwrap_or(usize::MAX);
-        let session = work.session;
-        let sent = work.shipper.as_ref().map(|shipper| shipper.part(Box::new(buffer)));
+        let wants_another = work.passed(capture, report.pages);
+        let session = work.session();
+        let sent = work.shipper().map(|shipper| shipper.part(Box::new(buffer)));
         if !matches!(sent, Some(Ok(()))) {
             return self.unlink(End::NotSent);
         }
-        if report.pages > PASS_PAGES_MIN && work.passes < FILL_PASSES_MAX {
-            work.pending = Some(Pending::Pass);
+        if wants_another {
+            work.want(Pending::Pass);
             self.work_on();
         } else {
             self.flush_before_first_pause(session);
@@ -443,13 +436,13 @@ impl Driver {
                 self.output_waits = None;
                 tracing::trace!(%epoch, "capture");
                 match &mut self.work {
-                    Some(work) => work.pending = Some(Pending::Checkpoint(epoch)),
+                    Some(work) => work.want(Pending::Checkpoint(epoch)),
                     None => return self.not_captured(),
                 }
                 self.work_on();
             }
             Action::CaptureLast { epoch } => {
-                self.work.iter_mut().for_each(|work| work.last_epoch = Some(epoch));
+                self.work.iter_mut().for_each(|work| work.close_at(epoch));
                 self.perform(Action::Capture { epoch });
             }
             Action::CatchUp => self.catch_up(),
@@ -509,27 +502,27 @@ impl Driver {
     fn end(&mut self) {
         let Some(work) = self.work.take() else { return };
         self.troubles.note_tracking(None);
-        let why = work.why.clone().unwrap_or_else(|| match &self.wish {
+        let why = work.why_ended().cloned().unwrap_or_else(|| match &self.wish {
             Wish::No(why) => End::Obstacle(why.clone()),
-            Wish::Yes if work.last_epoch.is_some() && self.goal == Goal::HandOver => End::NewHostSilent,
+            Wish::Yes if work.last_epoch().is_some() && self.goal == Goal::HandOver => End::NewHostSilent,
             Wish::Yes if self.goal == Goal::Release => End::Obstacle(Obstacle::NotAsked),
-            Wish::Yes if !work.opened => End::NotOpened,
+            Wish::Yes if !work.is_opened() => End::NotOpened,
             Wish::Yes => End::StandbySilent,
         });
-        if self.goal == Goal::HandOver && work.last_epoch.is_some() && !work.is_loaded {
+        if self.goal == Goal::HandOver && work.last_epoch().is_some() && !work.is_loaded() {
             self.stats.not_loaded = Some(why.clone());
             self.set_goal(self.goal);
         }
-        (self.last_session, self.stats.last_end) = (Some(work.session), Some(why.clone()));
-        if work.is_loaded || self.goal == Goal::Release {
-            tracing::info!(session = %work.session, "the session with the standby is closed");
+        (self.last_session, self.stats.last_end) = (Some(work.session()), Some(why.clone()));
+        if work.is_loaded() || self.goal == Goal::Release {
+            tracing::info!(session = %work.session(), "the session with the standby is closed");
         } else {
-            tracing::warn!(session = %work.session, why = why.to_string(), "the session with the standby is over");
+            tracing::warn!(session = %work.session(), why = why.to_string(), "the session with the standby is over");
         }
         if let Some(lane) = &self.lane {
-            lane.send(LaneMessage::End { session: work.session });
+            lane.send(LaneMessage::End { session: work.session() });
         }
-        if let Some(Pending::Checkpoint(_)) = work.pending {
+        if work.checkpoint_waits() {
             self.not_captured();
         }
         if self.opened_at.take().is_some_and(|at| at.elapsed() >= LASTED) {
@@ -537,7 +530,7 @@ impl Driver {
         }
         self.retry_at = Instant::now() + self.retry_pause;
         self.retry_pause = (self.retry_pause * 2).min(RETRY_LAST);
-        if work.shipper.is_some() {
+        if work.shipper().is_some() {
             // What is on it belongs to this session.
             drop(work);
             self.linked = false;

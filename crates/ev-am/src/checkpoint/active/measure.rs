@@ -14,7 +14,7 @@ use ev_core::checkpoint::{Action, Epoch, Event};
 use ev_core::time::Instant;
 use ev_net::{Direction, OutputHold, Passing};
 use ev_vm::Guest;
-use ev_vm::checkpoint::{AtStop, EpochBuffer};
+use ev_vm::checkpoint::AtStop;
 use ev_wire::am::{AmAnswer, MeasureOrder, Measured};
 use ev_wire::lease::boot_time;
 use tokio::sync::{Notify, mpsc};
@@ -25,7 +25,7 @@ use self::model::{Model, SESSION, Sample, Tally};
 use super::driver::{SOON, TICK_ON, TICK_SOON, TICK_WAITING};
 use super::pauses::{DiskPauses, empty_caches};
 use super::timer::Timer;
-use super::work::{self, Captured, Done, EPOCH_DISK_BYTES, Started, Work};
+use super::work::{self, Captured, Done, EPOCH_DISK_BYTES, Pending, Started, Work};
 use crate::checkpoint::stats::micros;
 use crate::checkpoint::{DiskHandles, QUEUE_MAX};
 
@@ -169,6 +169,8 @@ struct Run<'a> {
     shared: &'a Arc<Shared>,
     model: Model,
     work: Work,
+    /// [`Self::disk_bytes`] at the last checkpoint.
+    disk_bytes_before: u64,
     shipper: Shipper,
     shipped: mpsc::Receiver<(Instant, ShipNotice)>,
     timer: Timer,
@@ -194,9 +196,9 @@ impl<'a> Run<'a> {
             }
         });
         let mut work = Work::new(SESSION, Vec::new());
-        (work.capture, work.processors, work.free) = (Some(capture), Some(processors), buffers);
+        work.equip(capture, processors, buffers);
         let model = Model::new(boot_time(), Duration::from_micros(spec.order.round_trip_us));
-        Ok(Self { spec, shared, model, work, shipper, shipped, timer: Timer::new() })
+        Ok(Self { spec, shared, model, work, disk_bytes_before: 0, shipper, shipped, timer: Timer::new() })
     }
 
     /// Takes checkpoints for this time, and until one of them has a result. `imagined`: the interval of frames that nobody sends.
@@ -241,8 +243,7 @@ impl<'a> Run<'a> {
         tokio::select! {
             notice = self.shipped.recv() => match notice {
                 Some((at, ShipNotice::Sent { buffer, .. })) => {
-                    self.work.free.iter_mut().for_each(EpochBuffer::clear);
-                    self.work.free.push(*buffer);
+                    self.work.take_buffer_back(*buffer);
                     self.model.sent(at);
                 }
                 Some((_, ShipNotice::Failed { why, .. })) => return Err(why),
@@ -252,8 +253,7 @@ impl<'a> Run<'a> {
             () = self.timer.sleep(tick) => {}
         }
         let has_frames = locked(&self.shared.frames).count > 0;
-        let output_waits =
-            has_frames || self.disk_bytes().saturating_sub(self.work.disk_bytes_before) >= EPOCH_DISK_BYTES;
+        let output_waits = has_frames || self.disk_bytes().saturating_sub(self.disk_bytes_before) >= EPOCH_DISK_BYTES;
         let rests = self.work.processors_rest();
         let would_rest = locked(&self.shared.clients).would_rest(boot_time(), rests);
         self.model.tick(boot_time(), output_waits, would_rest);
@@ -261,9 +261,9 @@ impl<'a> Run<'a> {
     }
 
     async fn checkpoint(&mut self, epoch: Epoch) -> Result<(), String> {
-        let capture = self.work.capture.take().expect("each step gives the capture back");
-        let buffer = self.work.free.pop().expect("there is a buffer for each unconfirmed checkpoint");
-        self.work.disk_bytes_before = self.disk_bytes();
+        self.work.want(Pending::Checkpoint(epoch));
+        let (_, capture, buffer) = self.work.next().expect("there is a buffer for each unconfirmed checkpoint");
+        self.disk_bytes_before = self.disk_bytes();
         let passes = self.work.passes_ahead(capture.tracker());
         let frames = Arc::new(Mutex::new(Sample::<Instant>::default()));
         let (of_epoch, shared) = (Arc::clone(&frames), Arc::clone(self.shared));
@@ -275,21 +275,21 @@ impl<'a> Run<'a> {
         let done = work::checkpoint(capture, buffer, epoch, passes, self.spec.blackout, at_stop).await;
         let Done::Captured(_, captured) = done else { unreachable!("a checkpoint has no other outcome") };
         let Captured { capture, checkpoint, stood_still } = captured?;
-        self.work.capture = Some(capture);
-        self.work.last_pages = checkpoint.epoch.pages.copies();
+        let pages = checkpoint.epoch.pages.copies();
+        self.work.captured(capture, pages);
         let frames = std::mem::take(&mut *locked(&frames));
         self.model.tally.stood_still += stood_still;
-        self.model.tell(boot_time(), Event::Wrote { pages: u32::try_from(self.work.last_pages).unwrap_or(u32::MAX) });
+        self.model.tell(boot_time(), Event::Wrote { pages: u32::try_from(pages).unwrap_or(u32::MAX) });
         self.model.captured(boot_time(), epoch, checkpoint.times.running, frames);
         self.shipper.epoch(epoch, Box::new(checkpoint.epoch)).map_err(|_| ENCODER_ENDED.to_owned())
     }
 
     async fn brake(&mut self) -> Result<(), String> {
-        let capture = self.work.capture.take().expect("each step gives the capture back");
+        let capture = self.work.lend_capture().expect("each step gives the capture back");
         let Done::Braked(capture, time) = work::brake(capture, self.spec.blackout).await else {
             unreachable!("a brake has no other outcome")
         };
-        self.work.capture = Some(capture);
+        self.work.take_capture_back(capture);
         self.model.tally.stood_still += time?;
         self.model.tell(boot_time(), Event::Braked);
         Ok(())

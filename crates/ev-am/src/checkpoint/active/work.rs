@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_checkpoint::{MemoryShape, Shipper};
+use ev_checkpoint::{Cut, MemoryShape, MemoryStream, ShipNotice, Shipper};
 use ev_core::checkpoint::{Epoch, Session};
 use ev_core::ids::DiskId;
 use ev_failpoint::{Step, reach};
@@ -14,6 +14,7 @@ use ev_net::OutputHold;
 use ev_vm::Guest;
 use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, Processors};
 use ev_vm::ram::{PartlyDone, PassReport, RamTracker};
+use tokio::sync::mpsc;
 
 use super::pauses::DiskPauses;
 use super::reasons::End;
@@ -25,14 +26,14 @@ const COPYING_THREADS: usize = 2;
 /// Epochs that can be captured or on their way at once.
 const BUFFERS: usize = 2;
 /// Passes while the guest runs end when one finds fewer pages.
-pub const PASS_PAGES_MIN: u32 = 256;
+const PASS_PAGES_MIN: u32 = 256;
 /// Of a busy guest an epoch with fewer pages than this is copied in the pause: that takes a millisecond or two. A pass before it would
 /// have the guest take a fault once more for each page that it writes again.
 const AHEAD_PAGES_MIN: usize = 2_500;
 /// Passes before a pause.
 const PASSES_MAX: usize = 2;
 /// Passes after the whole memory was sent; then the rest is for the pause, however much it is.
-pub const FILL_PASSES_MAX: usize = 5;
+const FILL_PASSES_MAX: usize = 5;
 /// Of the time that the guest may stand still at once, a half goes into copying, or into waiting for a link that is behind. The rest is
 /// for stopping it, for its devices and its disks.
 const STANDING_PART: u32 = 2;
@@ -47,26 +48,26 @@ const MARK_TIME_MAX: Duration = Duration::from_millis(300);
 
 /// What a session works with, as far as it is there.
 pub struct Work {
-    pub session: Session,
-    pub capture: Option<Capture>,
-    pub processors: Option<Processors>,
-    pub free: Vec<EpochBuffer>,
-    pub shipper: Option<Shipper>,
-    pub disks: Vec<(DiskId, Arc<Disk>)>,
+    session: Session,
+    capture: Option<Capture>,
+    processors: Option<Processors>,
+    free: Vec<EpochBuffer>,
+    shipper: Option<Shipper>,
+    disks: Vec<(DiskId, Arc<Disk>)>,
     /// The standby has opened the session.
-    pub opened: bool,
-    pub passes: usize,
-    pub pending: Option<Pending>,
+    is_opened: bool,
+    passes: usize,
+    pending: Option<Pending>,
     /// Pages of the last epoch.
-    pub last_pages: usize,
+    last_pages: usize,
     /// [`Self::disk_bytes`] at the last checkpoint.
-    pub disk_bytes_before: u64,
+    disk_bytes_before: u64,
     /// The guest stays stopped at the end of this epoch.
-    pub last_epoch: Option<Epoch>,
+    last_epoch: Option<Epoch>,
     /// The standby has loaded the guest.
-    pub is_loaded: bool,
+    is_loaded: bool,
     /// What is known of why it ends.
-    pub why: Option<End>,
+    why: Option<End>,
 }
 
 /// What waits for the capture and a buffer.
@@ -142,7 +143,7 @@ impl Work {
             free: Vec::new(),
             shipper: None,
             disks,
-            opened: false,
+            is_opened: false,
             passes: 0,
             pending: None,
             last_pages: 0,
@@ -153,8 +154,110 @@ impl Work {
         }
     }
 
-    pub fn shape(&self) -> Option<MemoryShape> {
-        self.capture.as_ref().map(|capture| MemoryShape::from(&capture.tracker().memory().layout()))
+    pub fn session(&self) -> Session {
+        self.session
+    }
+
+    pub fn disks(&self) -> &[(DiskId, Arc<Disk>)] {
+        &self.disks
+    }
+
+    /// Takes what [`start`] has made. Returns the shape of the guest's memory.
+    pub fn equip(&mut self, capture: Capture, processors: Processors, buffers: Vec<EpochBuffer>) -> MemoryShape {
+        let shape = MemoryShape::from(&capture.tracker().memory().layout());
+        (self.capture, self.processors, self.free) = (Some(capture), Some(processors), buffers);
+        shape
+    }
+
+    pub fn can_be_opened(&self) -> bool {
+        !self.is_opened && self.capture.is_some()
+    }
+
+    pub fn is_opened(&self) -> bool {
+        self.is_opened
+    }
+
+    /// Begins to send the whole memory. See [`Self::can_be_opened`].
+    pub fn open(
+        &mut self,
+        stream: (MemoryStream, Cut),
+        notices: mpsc::Sender<ShipNotice>,
+        bytes_per_s: Option<u64>,
+    ) -> Result<(), String> {
+        self.is_opened = true;
+        let memory = Arc::clone(self.capture.as_ref().expect("it can be opened").tracker().memory());
+        let shipper = Shipper::start(self.session, memory.layout().pages(), stream, notices)
+            .map_err(|error| error.to_string())?;
+        self.shipper.insert(shipper).fill(memory, bytes_per_s).map_err(|error| error.to_string())
+    }
+
+    pub fn shipper(&self) -> Option<&Shipper> {
+        self.shipper.as_ref()
+    }
+
+    pub fn want(&mut self, pending: Pending) {
+        self.pending = Some(pending);
+    }
+
+    pub fn checkpoint_waits(&self) -> bool {
+        matches!(self.pending, Some(Pending::Checkpoint(_)))
+    }
+
+    /// The capture, if it is free and nothing waits for it.
+    pub fn lend_capture(&mut self) -> Option<Capture> {
+        self.capture.take_if(|_| self.pending.is_none())
+    }
+
+    pub fn take_capture_back(&mut self, capture: Capture) {
+        self.capture = Some(capture);
+    }
+
+    pub fn take_buffer_back(&mut self, buffer: EpochBuffer) {
+        // A buffer that is not used gives its memory back only when it is cleared.
+        self.free.iter_mut().for_each(EpochBuffer::clear);
+        self.free.push(buffer);
+    }
+
+    /// A pass of the first epoch has found these pages. Returns whether another one is worth it.
+    pub fn passed(&mut self, capture: Capture, pages: u32) -> bool {
+        self.captured(capture, usize::try_from(pages).unwrap_or(usize::MAX));
+        self.passes += 1;
+        pages > PASS_PAGES_MIN && self.passes < FILL_PASSES_MAX
+    }
+
+    pub fn captured(&mut self, capture: Capture, pages: usize) {
+        (self.capture, self.last_pages) = (Some(capture), pages);
+    }
+
+    /// Pages are to be copied before the next pause.
+    pub fn expect_many_pages(&mut self) {
+        self.last_pages = usize::MAX;
+    }
+
+    pub fn close_at(&mut self, epoch: Epoch) {
+        self.last_epoch = Some(epoch);
+    }
+
+    /// See [`Self::close_at`].
+    pub fn last_epoch(&self) -> Option<Epoch> {
+        self.last_epoch
+    }
+
+    pub fn note_loaded(&mut self) {
+        self.is_loaded = true;
+    }
+
+    pub fn is_loaded(&self) -> bool {
+        self.is_loaded
+    }
+
+    /// The first reason counts.
+    pub fn end_because(&mut self, why: End) {
+        self.why.get_or_insert(why);
+    }
+
+    pub fn why_ended(&self) -> Option<&End> {
+        self.why.as_ref()
     }
 
     /// What is to be done now, if capture and a buffer are free for it.
@@ -169,8 +272,18 @@ impl Work {
     }
 
     /// What the guest has written to its disks during this session.
-    pub fn disk_bytes(&self) -> u64 {
+    fn disk_bytes(&self) -> u64 {
         self.disks.iter().map(|(_, disk)| disk.bytes_ahead()).sum()
+    }
+
+    /// The checkpoint of this epoch begins: disk writes count for the next one.
+    pub fn count_disk_writes_after(&mut self, epoch: Epoch) {
+        // The first pause of a session sets the counts back.
+        self.disk_bytes_before = if epoch == Epoch::FIRST { 0 } else { self.disk_bytes() };
+    }
+
+    pub fn has_disk_writes(&self) -> bool {
+        self.disk_bytes() != self.disk_bytes_before
     }
 
     /// Whether the standby holds back so many disk writes that the epoch should end. Soon the disks would take no more.

@@ -1,9 +1,8 @@
 //! What the active side does with each message of the standby.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use ev_checkpoint::{LaneMessage, Shipper};
+use ev_checkpoint::LaneMessage;
 use ev_core::checkpoint::{Epoch, Event, Session};
 use ev_failpoint::{Step, reach};
 
@@ -36,7 +35,7 @@ impl Driver {
                 self.tell(confirmed);
             }
             LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
-                if self.work.as_ref().is_some_and(|work| work.session == session) {
+                if self.work.as_ref().is_some_and(|work| work.session() == session) {
                     tracing::warn!(%session, why, "the standby can't go on with the session");
                     self.end_because(End::Refused(why));
                 } else if self.last_session == Some(session) && self.stats.last_end == Some(End::DiskLinkLost) {
@@ -56,19 +55,12 @@ impl Driver {
 
     /// The standby's memory is there and empty: all of ours goes out.
     fn opened(&mut self, session: Session) {
-        let Some(work) = self.work.as_mut().filter(|work| work.session == session && !work.opened) else { return };
-        let (Some(capture), Some(stream)) = (&work.capture, self.memory.take()) else { return };
-        work.opened = true;
+        let Some(work) = self.work.as_mut().filter(|work| work.session() == session && work.can_be_opened()) else {
+            return;
+        };
+        let Some(stream) = self.memory.take() else { return };
         self.opened_at = Some(Instant::now());
-        let memory = Arc::clone(capture.tracker().memory());
-        let shipper = Shipper::start(session, memory.layout().pages(), stream, self.ship.clone());
-        let rate = self.spec.limits.bytes_per_s;
-        let filling = shipper.map_err(|error| error.to_string()).and_then(|shipper| {
-            let filling = shipper.fill(memory, rate).map_err(|error| error.to_string());
-            work.shipper = Some(shipper);
-            filling
-        });
-        if let Err(why) = filling {
+        if let Err(why) = work.open(stream, self.ship.clone(), self.spec.limits.bytes_per_s) {
             self.failed(End::Failed(why));
         }
     }

@@ -23,8 +23,8 @@ impl Driver {
         let Some(work) = &self.work else { return };
         reach(Step::ActiveCatchingUp);
         // Asked here and now, so that no later order overtakes these.
-        let asked: Vec<_> = work.disks.iter().map(|(_, disk)| disk.catch_up()).collect();
-        let (session, inner) = (work.session, self.inner.clone());
+        let asked: Vec<_> = work.disks().iter().map(|(_, disk)| disk.catch_up()).collect();
+        let (session, inner) = (work.session(), self.inner.clone());
         tokio::task::spawn_blocking(move || {
             let ok = asked.into_iter().all(|asked| asked.is_ok_and(|answer| answer.wait(CLOSING_TIME_MAX).is_ok()));
             let _ = inner.blocking_send(Inner::Done(session, Done::CaughtUp { ok }));
@@ -41,13 +41,13 @@ impl Driver {
 
     pub(super) fn load(&self, epoch: Epoch) {
         let (Some(work), Some(lane)) = (&self.work, &self.lane) else { return };
-        lane.send(LaneMessage::Load { session: work.session, epoch });
+        lane.send(LaneMessage::Load { session: work.session(), epoch });
     }
 
     pub(super) fn loaded(&mut self, session: Session) {
-        if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
+        if let Some(work) = self.work.as_mut().filter(|work| work.session() == session) {
             tracing::info!(%session, "the standby has loaded the guest");
-            work.is_loaded = true;
+            work.note_loaded();
             reach(Step::ActiveHandingOver);
             self.tell(Event::Loaded { session });
         }
@@ -57,11 +57,11 @@ impl Driver {
     pub(super) fn send_stranded_frames(&self) {
         let (Some(work), Some(lane), hold) = (&self.work, &self.lane, &self.spec.hold) else { return };
         // The standby sends them at any takeover, so it must have decided the epoch in which the guest has sent them.
-        let is_decided = work.last_epoch == Some(self.engine.confirmed());
+        let is_decided = work.last_epoch() == Some(self.engine.confirmed());
         let sent = if is_decided { encode_frames(&hold.take_last_frames(self.engine.running())) } else { Vec::new() };
         let arrived = encode_frames(&hold.take_arrivals());
         if !sent.is_empty() || !arrived.is_empty() {
-            lane.send(LaneMessage::Stranded { session: work.session, sent, arrived });
+            lane.send(LaneMessage::Stranded { session: work.session(), sent, arrived });
         }
     }
 }

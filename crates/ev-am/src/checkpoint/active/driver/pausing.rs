@@ -31,8 +31,7 @@ impl Driver {
 
     fn flushed(&mut self, session: Session, time: Duration) {
         if let Some(work) = self.work.as_mut().filter(|_| time >= LONG_FLUSH) {
-            // So that pages are copied before the pause.
-            work.last_pages = usize::MAX;
+            work.expect_many_pages();
         }
         self.tell(Event::Filled { session });
     }
@@ -41,12 +40,12 @@ impl Driver {
     pub(super) fn work_on(&mut self) {
         let Some(work) = &mut self.work else { return };
         let Some((pending, capture, buffer)) = work.next() else {
-            if matches!(work.pending, Some(Pending::Checkpoint(_))) {
+            if work.checkpoint_waits() {
                 reach(Step::ActiveCaptureWaits);
             }
             return;
         };
-        let (session, inner) = (work.session, self.inner.clone());
+        let (session, inner) = (work.session(), self.inner.clone());
         match pending {
             Pending::Pass => {
                 tokio::spawn(async move {
@@ -60,13 +59,12 @@ impl Driver {
 
     fn checkpoint(&mut self, epoch: Epoch, mut capture: Capture, buffer: EpochBuffer) {
         let Some(work) = &mut self.work else { return };
-        if work.last_epoch == Some(epoch) {
+        if work.last_epoch() == Some(epoch) {
             capture.make_next_the_last();
             self.spec.hold.note_arrivals();
         }
-        let (session, inner) = (work.session, self.inner.clone());
-        // The first pause of a session sets the counts back.
-        work.disk_bytes_before = if epoch == Epoch::FIRST { 0 } else { work.disk_bytes() };
+        let (session, inner) = (work.session(), self.inner.clone());
+        work.count_disk_writes_after(epoch);
         let snapshot = self.snapshots.at_end_of(epoch);
         let (passes, at_stop) = (work.passes_ahead(capture.tracker()), work.at_stop(&self.spec.hold, epoch, snapshot));
         let (blackout, guest, disks) = (self.spec.limits.blackout, self.spec.guest.clone(), self.spec.disks.clone());
@@ -92,11 +90,9 @@ impl Driver {
 
     /// Slows the guest, if nothing else is done with it now.
     pub(super) fn brake(&mut self) {
-        let Some(work) = self.work.as_mut().filter(|work| work.pending.is_none()) else {
-            return self.tell(Event::Braked);
-        };
-        let Some(capture) = work.capture.take() else { return self.tell(Event::Braked) };
-        let (session, inner, blackout) = (work.session, self.inner.clone(), self.spec.limits.blackout);
+        let Some(work) = &mut self.work else { return self.tell(Event::Braked) };
+        let Some(capture) = work.lend_capture() else { return self.tell(Event::Braked) };
+        let (session, inner, blackout) = (work.session(), self.inner.clone(), self.spec.limits.blackout);
         let (guest, disks) = (self.spec.guest.clone(), self.spec.disks.clone());
         tokio::spawn(async move {
             let done = work::brake(capture, blackout).await;
@@ -117,7 +113,7 @@ impl Driver {
     }
 
     pub(super) fn on_done(&mut self, session: Session, done: Done) {
-        let current = self.work.as_ref().is_some_and(|work| work.session == session);
+        let current = self.work.as_ref().is_some_and(|work| work.session() == session);
         match done {
             Done::Started(started) if current => self.started(started),
             Done::Passed(passed) if current => self.passed(passed),
@@ -138,7 +134,7 @@ impl Driver {
             let reading = boot_time().before(checkpoint.stopped_at.elapsed());
             lane.send(LaneMessage::Stopped { session, epoch, reading });
             // The numbers of epochs begin again with each session.
-            let is_current = self.work.as_ref().is_some_and(|work| work.session == session);
+            let is_current = self.work.as_ref().is_some_and(|work| work.session() == session);
             let frames = if is_current { self.spec.hold.take_last_frames(epoch) } else { Vec::new() };
             if !frames.is_empty() && epoch > Epoch::FIRST {
                 let frames = encode_frames(&frames);
@@ -147,15 +143,14 @@ impl Driver {
         }
         self.stats.paused(epoch, checkpoint.times.running);
         self.stats.stood_still(stood_still);
-        if self.work.as_ref().is_some_and(|work| work.session == session) {
+        if self.work.as_ref().is_some_and(|work| work.session() == session) {
             self.tell(Event::Wrote { pages: u32::try_from(checkpoint.epoch.pages.copies()).unwrap_or(u32::MAX) });
         }
-        if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
+        if let Some(work) = self.work.as_mut().filter(|work| work.session() == session) {
             // A move is over before an alert would help.
             self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.is_moving));
-            work.capture = Some(capture);
-            work.last_pages = checkpoint.epoch.pages.copies();
-            let sent = work.shipper.as_ref().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
+            work.captured(capture, checkpoint.epoch.pages.copies());
+            let sent = work.shipper().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
             if !matches!(sent, Some(Ok(()))) {
                 self.unlink(End::NotSent);
             }
@@ -176,8 +171,8 @@ impl Driver {
 
     /// A guest that could not be slowed runs on: the next checkpoint finds out whether anything is wrong with it.
     fn braked(&mut self, session: Session, capture: Capture, braked: Result<Duration, String>) {
-        if let Some(work) = self.work.as_mut().filter(|work| work.session == session) {
-            work.capture = Some(capture);
+        if let Some(work) = self.work.as_mut().filter(|work| work.session() == session) {
+            work.take_capture_back(capture);
         }
         match braked {
             Ok(time) => self.stats.stood_still(time),

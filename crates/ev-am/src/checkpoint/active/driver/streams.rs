@@ -22,7 +22,7 @@ impl Driver {
     }
 
     pub(super) fn take_memory(&mut self, stream: Stream) {
-        if self.work.as_ref().is_some_and(|work| work.shipper.is_some()) {
+        if self.work.as_ref().is_some_and(|work| work.shipper().is_some()) {
             self.unlink(End::MemoryStreamReplaced);
         }
         match memory_stream(stream) {
@@ -71,6 +71,6 @@ impl Driver {
     }
 
     fn memory_is_missing(&self) -> bool {
-        self.memory.is_none() && self.work.as_ref().is_none_or(|work| work.shipper.is_none())
+        self.memory.is_none() && self.work.as_ref().is_none_or(|work| work.shipper().is_none())
     }
 }
