@@ -8,8 +8,6 @@ use ev_core::checkpoint::Epoch;
 use ev_core::report::{Level3Report, Level3State, MemoryProgress};
 use ev_net::OutputHold;
 
-use super::active::End;
-
 /// Pauses that are remembered.
 const PAUSES_MAX: usize = 1024;
 /// Rates are over this time.
@@ -32,13 +30,13 @@ impl Board {
     }
 
     /// At once if the state is another one; figures alone seldom.
-    pub fn renew(&mut self, state: Level3State, stats: &Stats, hold: &OutputHold) {
+    pub fn renew(&mut self, state: Level3State, make: impl FnOnce(Level3State) -> Level3Report) {
         let is_new = |(last, at): &(Level3State, Instant)| *last == state && at.elapsed() < REPORT_INTERVAL;
         if self.made.as_ref().is_some_and(is_new) {
             return;
         }
         self.made = Some((state.clone(), Instant::now()));
-        *self.report.lock().expect("a report is only copied under the lock") = stats.report(state, hold);
+        *self.report.lock().expect("a report is only copied under the lock") = make(state);
     }
 }
 
@@ -56,9 +54,6 @@ pub struct Stats {
     /// When the guest's memory began to be sent, how much of it was sent, and how much there is.
     fill: Option<(Instant, u64, u64)>,
     confirmed: Epoch,
-    pub last_end: Option<End>,
-    /// See [`Level3Report::not_loaded`].
-    pub not_loaded: Option<End>,
     blackout: Option<Duration>,
 }
 
@@ -117,6 +112,7 @@ impl Stats {
         Some(MemoryProgress { done_bytes, total_bytes, left_s })
     }
 
+    /// It says nothing of sessions that have ended.
     pub fn report(&self, state: Level3State, hold: &OutputHold) -> Level3Report {
         let now = Instant::now();
         let recent: Vec<Duration> =
@@ -139,8 +135,8 @@ impl Stats {
             latency_median_us: added.map_or(0, |added| added.median_us),
             latency_p99_us: added.map_or(0, |added| added.p99_us),
             lag_median_us: percentile(&self.lags.iter().copied().collect::<Vec<_>>(), 50),
-            last_end: self.last_end.as_ref().map(End::to_string),
-            not_loaded: self.not_loaded.as_ref().map(End::to_string),
+            last_end: None,
+            not_loaded: None,
             blackout_us: self.blackout.map(micros),
             memory,
         }

@@ -23,13 +23,14 @@ use ev_wire::am::Turns;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use self::reasons::End;
 use self::snapshot::SnapshotOrder;
 use self::troubles::Troubles;
 use super::{DiskHandles, QUEUE_MAX};
 use crate::links::{Channel, Stream};
 
 pub use self::measure::{MeasureSpec, Measurement};
-pub use self::reasons::{End, Obstacle};
+pub use self::reasons::Obstacle;
 pub use self::snapshot::Checkpoints;
 
 /// What the task is made for.
@@ -109,8 +110,8 @@ impl Active {
         let (orders, queue) = mpsc::channel(QUEUE_MAX);
         let report = Arc::new(Mutex::new(first_report()));
         let troubles = Troubles::default();
-        let driver = driver::Driver::new(spec, notices, Arc::clone(&report), troubles.clone());
-        Self { orders, report, troubles, task: tokio::spawn(driver.run(queue)) }
+        let task = tokio::spawn(driver::task(spec, queue, notices, Arc::clone(&report), troubles.clone()));
+        Self { orders, report, troubles, task }
     }
 
     /// How far it is.

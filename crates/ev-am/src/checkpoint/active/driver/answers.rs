@@ -15,14 +15,11 @@ impl Driver {
         let number = match &event {
             LaneEvent::Message(number, _) | LaneEvent::Down(number) => *number,
         };
-        if self.lane.as_ref().is_none_or(|lane| lane.number() != number) {
+        if self.streams.lane().is_none_or(|lane| lane.number() != number) {
             return;
         }
         match event {
-            LaneEvent::Down(_) => {
-                self.lane = None;
-                self.unlink(End::LaneLost);
-            }
+            LaneEvent::Down(_) => self.lose_lane(),
             LaneEvent::Message(_, LaneMessage::Confirm { session, epoch, echo }) => {
                 if epoch == Epoch::NONE {
                     self.opened(session);
@@ -30,17 +27,14 @@ impl Driver {
                 if epoch > Epoch::FIRST {
                     reach(Step::ActiveConfirmed);
                 }
-                let confirmed = Event::Confirmed { session, epoch, echo };
-                self.early_confirmation = (epoch == self.engine.running()).then_some(confirmed);
-                self.tell(confirmed);
+                self.tell_confirmed(epoch, Event::Confirmed { session, epoch, echo });
             }
             LaneEvent::Message(_, LaneMessage::Refuse { session, why }) => {
                 if self.work.as_ref().is_some_and(|work| work.session() == session) {
                     tracing::warn!(%session, why, "the standby can't go on with the session");
                     self.end_because(End::Refused(why));
-                } else if self.last_session == Some(session) && self.stats.last_end == Some(End::DiskLinkLost) {
-                    // A standby that refuses also closes the links of its disks, and that can be noticed first.
-                    self.stats.last_end = Some(End::Refused(why));
+                } else {
+                    self.attempts.refused_late(session, why);
                 }
                 self.tell(Event::Refused { session });
             }
@@ -58,8 +52,8 @@ impl Driver {
         let Some(work) = self.work.as_mut().filter(|work| work.session() == session && work.can_be_opened()) else {
             return;
         };
-        let Some(stream) = self.memory.take() else { return };
-        self.opened_at = Some(Instant::now());
+        let Some(stream) = self.streams.give_memory_stream() else { return };
+        self.attempts.opened(Instant::now());
         if let Err(why) = work.open(stream, self.ship.clone(), self.spec.limits.bytes_per_s) {
             self.failed(End::Failed(why));
         }

@@ -1,7 +1,7 @@
 //! Carries out the steps by which a session ends with both replicas good (ADR 74).
 
 use ev_checkpoint::LaneMessage;
-use ev_core::checkpoint::{CLOSING_TIME_MAX, Epoch, Event, Goal, Session};
+use ev_core::checkpoint::{CLOSING_TIME_MAX, Epoch, Event, Session};
 use ev_failpoint::{Step, reach};
 
 use super::Driver;
@@ -10,15 +10,6 @@ use crate::checkpoint::active::work::{Done, Inner};
 use crate::checkpoint::lane::encode_frames;
 
 impl Driver {
-    /// After the guest was stopped in vain, the pool master ends the move. No second attempt is made until then.
-    pub(super) fn set_goal(&mut self, goal: Goal) {
-        if goal != Goal::HandOver {
-            self.stats.not_loaded = None;
-        }
-        self.goal = goal;
-        self.tell(Event::Goal(if self.stats.not_loaded.is_some() { Goal::Protect } else { goal }));
-    }
-
     pub(super) fn catch_up(&self) {
         let Some(work) = &self.work else { return };
         reach(Step::ActiveCatchingUp);
@@ -40,7 +31,7 @@ impl Driver {
     }
 
     pub(super) fn load(&self, epoch: Epoch) {
-        let (Some(work), Some(lane)) = (&self.work, &self.lane) else { return };
+        let (Some(work), Some(lane)) = (&self.work, self.streams.lane()) else { return };
         lane.send(LaneMessage::Load { session: work.session(), epoch });
     }
 
@@ -55,10 +46,10 @@ impl Driver {
 
     /// Without these frames, both ends of a connection would wait for TCP's timers after the move.
     pub(super) fn send_stranded_frames(&self) {
-        let (Some(work), Some(lane), hold) = (&self.work, &self.lane, &self.spec.hold) else { return };
+        let (Some(work), Some(lane), hold) = (&self.work, self.streams.lane(), &self.spec.hold) else { return };
         // The standby sends them at any takeover, so it must have decided the epoch in which the guest has sent them.
-        let is_decided = work.last_epoch() == Some(self.engine.confirmed());
-        let sent = if is_decided { encode_frames(&hold.take_last_frames(self.engine.running())) } else { Vec::new() };
+        let is_decided = work.last_epoch() == Some(self.engine().confirmed());
+        let sent = if is_decided { encode_frames(&hold.take_last_frames(self.engine().running())) } else { Vec::new() };
         let arrived = encode_frames(&hold.take_arrivals());
         if !sent.is_empty() || !arrived.is_empty() {
             lane.send(LaneMessage::Stranded { session: work.session(), sent, arrived });

@@ -3,7 +3,7 @@
 //! A pause answers flushes early. The engine lets frames leave as soon as it knows that a pause is over, so it learns that only
 //! when those flushes are done. The checkpoint is sent meanwhile.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ev_checkpoint::LaneMessage;
 use ev_core::checkpoint::{Epoch, Event, Session};
@@ -130,7 +130,7 @@ impl Driver {
 
     fn send(&mut self, session: Session, epoch: Epoch, Captured { capture, checkpoint, stood_still }: Captured) {
         tracing::trace!(%epoch, pages = checkpoint.epoch.pages.copies(), times = ?checkpoint.times, "captured");
-        if let Some(lane) = &self.lane {
+        if let Some(lane) = self.streams.lane() {
             let reading = boot_time().before(checkpoint.stopped_at.elapsed());
             lane.send(LaneMessage::Stopped { session, epoch, reading });
             // The numbers of epochs begin again with each session.
@@ -148,7 +148,7 @@ impl Driver {
         }
         if let Some(work) = self.work.as_mut().filter(|work| work.session() == session) {
             // A move is over before an alert would help.
-            self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.is_moving));
+            self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.aim.is_moving()));
             work.captured(capture, checkpoint.epoch.pages.copies());
             let sent = work.shipper().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
             if !matches!(sent, Some(Ok(()))) {
@@ -158,14 +158,10 @@ impl Driver {
     }
 
     fn durable(&mut self, epoch: Epoch, pause: Duration) {
-        self.tell(Event::Captured { epoch, pause });
-        if let Some(confirmed) = self.early_confirmation.take() {
-            self.tell(confirmed);
-        }
-        if self.spec.hold.has_waited(self.engine.running()) {
+        self.tell_captured(Event::Captured { epoch, pause });
+        if self.spec.hold.has_waited(self.engine().running()) {
             // It began to wait before the engine knew of this epoch.
-            self.output_waits.get_or_insert_with(Instant::now);
-            self.tell(Event::OutputWaits);
+            self.output_waits();
         }
     }
 
