@@ -1,6 +1,5 @@
 //! Carrying out what the keeper decided.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ev_core::authority::AuthorityChange;
@@ -17,8 +16,6 @@ use super::part::{Part, RunningGuest};
 use super::{Am, Stay};
 use crate::checkpoint::active::Origin;
 use crate::guest::GuestTask;
-use crate::links::{Links, LinksSpec, Side};
-use crate::nics::Nics;
 use crate::started;
 
 pub(super) fn guest_paths(config: &AmConfig) -> GuestPaths {
@@ -104,9 +101,7 @@ impl Am {
         // Before the disks change their role: what of it was decided is applied, and the old active side has no say any more.
         self.leave_standby(role).await;
         self.act_on_disks();
-        if let Some(links) = &self.links {
-            links.set_disks(self.disks.ids());
-        }
+        self.partner.set_disks(self.disks.ids());
         if let Some(guest) = self.part.guest_mut() {
             guest.nics.follow(self.keeper.vm()).await;
         }
@@ -129,32 +124,6 @@ impl Am {
         self.hand_over_disks();
     }
 
-    /// The active side dials, the other one accepts; without a partner there are no links.
-    pub(super) fn set_links(&mut self, role: Role) {
-        let side = match role {
-            Role::Coordinator { .. } => Side::Dials,
-            Role::Replica { .. } => Side::Accepts,
-        };
-        let Some(partner) = self.config.partner else {
-            self.links = None;
-            return;
-        };
-        match &self.links {
-            Some(links) if links.partner() == partner => links.set_side(side),
-            Some(_) | None => {
-                let spec = LinksSpec {
-                    tls: self.tls.clone(),
-                    vm: self.config.vm_id,
-                    partner,
-                    listen: self.config.link_listen.clone(),
-                    dial: self.config.link_partner.clone(),
-                    disks: self.disks.ids(),
-                };
-                self.links.insert(Links::start(spec, side, self.outbox.links.clone())).avoid(&self.config.link_avoided);
-            }
-        }
-    }
-
     /// Starts the guest: once per record, whatever happens.
     async fn start(&mut self, since: Generation) {
         if let Err(why) = self.ready_to_start(since) {
@@ -163,13 +132,8 @@ impl Am {
             return;
         }
         tracing::info!(%since, "starting the guest");
-        // Their TAPs have the same names.
-        self.keeping_nics = None;
-        let paths = self.guest_paths();
-        let gate = Arc::clone(&self.gate);
-        let hold = OutputHold::new();
-        let nics =
-            Nics::connect(self.vm(), &paths, Arc::new(move || gate.is_open()), Arc::clone(&hold), &self.filters).await;
+        let (paths, hold) = (self.guest_paths(), OutputHold::new());
+        let nics = self.connect_nics(&hold).await;
         let mut spec = GuestSpec::of_vm(self.vm(), paths, crate::config::qemu_user(&self.config));
         spec.control_group.clone_from(&self.config.control_group);
         if let Err(why) = super::level3::track_memory(&mut spec) {
@@ -224,22 +188,14 @@ impl Am {
                 standby.storage_timeout(timeout / LEVEL3_PART);
             }
         }
-        let links_changed = new.partner != self.config.partner
-            || new.link_listen != self.config.link_listen
-            || new.link_partner != self.config.link_partner;
-        if let Some(links) = self.links.as_ref().filter(|_| new.link_avoided != self.config.link_avoided) {
-            links.avoid(&new.link_avoided);
-        }
+        let links_changed = self.partner.reconfigure(&self.config, &new);
         self.qemu.has_kvm = new.has_kvm;
-        self.filters.set(&new.filters);
+        self.network.reconfigure(&new);
         self.config = new;
         self.follow_features();
         self.set_level3_limits();
-        if links_changed {
-            self.links = None;
-            if let Some(role) = self.role {
-                self.set_links(role);
-            }
+        if links_changed && let Some(role) = self.role {
+            self.set_links(role);
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use super::{Am, DISK_REPAIR_INTERVAL, Event, LOOK_INTERVAL, Stay, tick_interval}
 use crate::checkpoint::waiting::DiskNotice;
 use crate::guest::GuestNotice;
 use crate::guest::inside::InsideWatch;
-use crate::links::{Channel, LinkNotice, Pace};
+use crate::links::{Channel, Pace};
 use crate::local::LocalCall;
 use crate::master::{MasterNotice, ProposeFailure};
 use crate::{beat, disks, started};
@@ -45,9 +45,7 @@ impl Am {
             Event::Local(call) => self.on_local(call).await,
             Event::Level3(notice) => self.on_level3(notice).await,
             Event::StreamWanted(channel) => {
-                if let Some(links) = &self.links {
-                    links.stream_down(channel);
-                }
+                self.partner.stream_down(channel);
                 Stay::Yes
             }
             Event::WentOn { since, result } => self.went_on(since, result).await,
@@ -88,32 +86,6 @@ impl Am {
             }
         };
         self.step(KeeperEvent::ProposalAnswered { record }).await
-    }
-
-    fn on_link(&mut self, notice: LinkNotice) {
-        match notice {
-            LinkNotice::Stream { channel: Channel::Disk(disk), stream } => {
-                if let Some(partner) = self.config.partner {
-                    self.disks.link(disk, *stream, partner);
-                }
-            }
-            LinkNotice::Stream { channel: channel @ (Channel::Lane | Channel::Memory), stream } => {
-                self.level3_stream(channel, stream);
-            }
-            LinkNotice::PartnerHeard(heard) => {
-                self.partner_heard = heard;
-                if heard {
-                    tracing::info!("the partner's AM is heard");
-                } else {
-                    tracing::warn!("the partner's AM is not heard on any path");
-                }
-            }
-            LinkNotice::Learned { nic, addresses } => {
-                if self.learned.set(usize::from(nic), addresses) {
-                    self.keep_learned();
-                }
-            }
-        }
     }
 
     async fn on_guest(&mut self, since: Generation, notice: GuestNotice) -> Stay {
@@ -175,7 +147,7 @@ impl Am {
         tracing::info!(pid, ?accelerator, running, "QEMU runs");
         ev_priority::lower_processors(pid);
         guest.accelerator = accelerator.or(guest.accelerator.take());
-        guest.nics.announce(&self.learned);
+        guest.nics.announce(self.network.learned());
         self.step(KeeperEvent::Started).await
     }
 
@@ -197,9 +169,7 @@ impl Am {
             DiskEvent::ReplicaLost { .. } | DiskEvent::ReplicaGood { .. } | DiskEvent::GuestEnd { .. } => Stay::Yes,
             DiskEvent::LinkDown { disk } => {
                 self.level3_disk_link_down();
-                if let Some(links) = &self.links {
-                    links.stream_down(Channel::Disk(disk));
-                }
+                self.partner.stream_down(Channel::Disk(disk));
                 Stay::Yes
             }
             DiskEvent::LinkUp { disk } => {
@@ -286,7 +256,7 @@ impl Am {
             }
             AmCall::Announce => {
                 if let Some(guest) = self.part.guest() {
-                    guest.nics.announce(&self.learned);
+                    guest.nics.announce(self.network.learned());
                 }
                 AmAnswer::Done
             }
@@ -379,9 +349,7 @@ impl Am {
     /// Lets this process and its links rest while the VM does.
     fn set_pace(&mut self) {
         let pace = if self.is_at_rest() { Pace::Rest } else { Pace::Busy };
-        if let Some(links) = &self.links {
-            links.set_pace(pace);
-        }
+        self.partner.set_pace(pace);
         if std::mem::replace(&mut self.pace, pace) != pace {
             self.inbox.tick = beat::interval(tick_interval(pace));
         }
@@ -411,26 +379,6 @@ impl Am {
         {
             tracing::error!(%error, "after a restart of this AM the guest will count as lost");
         }
-    }
-
-    async fn look_at_nics(&mut self) {
-        self.settle_keeping_nics().await;
-        let Some(guest) = self.part.guest_mut() else { return };
-        guest.nics.mend().await;
-        let mut changed = false;
-        for (nic, addresses) in guest.nics.newly_learned() {
-            changed |= self.learned.set(nic, addresses.iter().copied());
-            if let (Some(links), Ok(nic)) = (&self.links, u16::try_from(nic)) {
-                links.learned(nic, addresses.into_iter().collect());
-            }
-        }
-        if changed {
-            self.keep_learned();
-        }
-    }
-
-    fn keep_learned(&mut self) {
-        self.learned_writer.write(&self.learned, &self.paths.learned());
     }
 
     fn terminate(&self) -> Stay {

@@ -22,7 +22,6 @@ use crate::checkpoint::active::{Active, ActiveNotice, ActiveSpec, Limits, Obstac
 use crate::checkpoint::waiting::{DiskNotice, MakeSpec, TakenOver, Waiting, WaitingSpec};
 use crate::guest::GuestTask;
 use crate::links::{Channel, Stream};
-use crate::nics::Nics;
 use crate::started;
 
 /// Whether disks of this host have failed. The keeper needs to know this.
@@ -177,7 +176,7 @@ impl Am {
         if !partner.is_some_and(|partner| record.holds_all_good(*partner)) {
             return Wish::No(Obstacle::PartnerNotGood);
         }
-        if !self.partner_heard {
+        if !self.partner.is_heard() {
             return Wish::No(Obstacle::PartnerSilent);
         }
         Wish::Yes
@@ -195,7 +194,7 @@ impl Am {
         let can_be_stuck = self.part.guest().is_some() && self.standing() != Standing::Nothing && !has_room_again;
         self.disk_failure.is_stuck &= can_be_stuck;
         let broken = self.disks.reports().iter().any(|disk| disk.local == ReplicaState::Failed);
-        let failed = broken || (self.disk_failure.is_stuck && self.partner_heard);
+        let failed = broken || (self.disk_failure.is_stuck && self.partner.is_heard());
         if std::mem::replace(&mut self.disk_failure.told, failed) == failed {
             return Stay::Yes;
         }
@@ -220,9 +219,7 @@ impl Am {
     pub(super) async fn on_level3(&mut self, notice: ActiveNotice) -> Stay {
         match notice {
             ActiveNotice::StreamDown(channel) => {
-                if let Some(links) = &self.links {
-                    links.stream_down(channel);
-                }
+                self.partner.stream_down(channel);
                 Stay::Yes
             }
             ActiveNotice::Resume => {
@@ -355,28 +352,8 @@ impl Am {
             };
             let _ = went_on.send((since, result)).await;
         });
-        let mut nics = self.keeping_nics.take().unwrap_or_else(|| self.new_keeping_nics());
-        nics.connect_kept(self.vm()).await;
+        let nics = self.connect_kept_nics().await;
         self.part = Part::Continuing { standby, hold: nics.hold(), nics, end_wanted: None };
-    }
-
-    fn new_keeping_nics(&self) -> Nics {
-        let gate = Arc::clone(&self.gate);
-        Nics::keeping(&self.guest_paths(), Arc::new(move || gate.is_open()), OutputHold::new(), &self.filters)
-    }
-
-    /// Frames are kept while the guest could continue here.
-    pub(super) async fn settle_keeping_nics(&mut self) {
-        match self.part {
-            Part::Standby(_) if self.vm().authority.memory == Some(self.config.host) => {
-                let mut nics = self.keeping_nics.take().unwrap_or_else(|| self.new_keeping_nics());
-                nics.follow(self.vm()).await;
-                nics.mend().await;
-                self.keeping_nics = Some(nics);
-            }
-            Part::TakingOver { .. } => {}
-            _ => self.keeping_nics = None,
-        }
     }
 
     pub(super) async fn went_on(&mut self, since: Generation, result: Result<Box<WentOn>, String>) -> Stay {

@@ -19,8 +19,10 @@ mod lease;
 mod level3;
 mod measure;
 mod memory;
+mod network;
 mod note;
 mod part;
+mod partner;
 mod report;
 mod setup;
 mod snapshots;
@@ -45,10 +47,9 @@ use tokio::time::Interval;
 use crate::checkpoint::active::ActiveNotice;
 use crate::disks::{Disks, Troubles};
 use crate::guest::{self, file_systems::FileSystems};
-use crate::links::{Channel, LinkNotice, Links, Pace, Tls};
+use crate::links::{Channel, LinkNotice, Pace};
 use crate::local::LocalCall;
 use crate::master::{MasterLink, MasterNotice};
-use crate::nics::learned::{Learned, Writer};
 use crate::paths::Paths;
 use crate::snapshots::Snapshots;
 
@@ -143,14 +144,11 @@ struct Am {
     config: AmConfig,
     config_path: std::path::PathBuf,
     paths: Paths,
-    tls: Tls,
     /// Whom this host's connections accept.
     known: KnownPeers,
     keeper: Keeper,
     gate: Arc<Gate>,
-    filters: crate::nics::Filters,
-    /// On a standby that holds the memory: they keep the frames that arrive for the guest.
-    keeping_nics: Option<crate::nics::Nics>,
+    network: network::Network,
     /// Signs of life for the host's daemon, and the leases that it renews. `None`: this process renews alone.
     host_leases: Option<Arc<LeaseFiles>>,
     disks: Disks,
@@ -159,18 +157,15 @@ struct Am {
     reporting: Reporting,
     /// The last report had a failed disk. So has the first one, if it comes before the replicas are created.
     reported_failure: bool,
-    links: Option<Links>,
+    partner: partner::Partner,
     qemu: Qemu,
     memory: memory::MemoryWatch,
     part: Part,
-    learned: Learned,
-    learned_writer: Writer,
     troubles: Troubles,
     /// The role that was acted on last.
     role: Option<keeper::Role>,
     /// The VM has settings that this program does not know.
     too_old: bool,
-    partner_heard: bool,
     pace: Pace,
     /// When this process paused the guest for lack of a lease.
     paused_at: Option<std::time::Instant>,

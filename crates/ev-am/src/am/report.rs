@@ -23,7 +23,7 @@ impl Am {
             troubles: self.troubles(),
             snapshots: self.snapshots.reports(),
             features: FeatureLevel::SUPPORTED,
-            addresses: vm.config.nics.iter().flat_map(|nic| self.learned.of(nic.place)).collect(),
+            addresses: vm.config.nics.iter().flat_map(|nic| self.network.learned().of(nic.place)).collect(),
             inside: watch.and_then(|watch| watch.last(vm.config.nics.iter().map(|nic| nic.mac).collect())),
         }
     }
@@ -53,7 +53,7 @@ impl Am {
                 std::process::id()
             ));
         }
-        if self.links.is_some() && !self.partner_heard {
+        if self.partner.is_silent() {
             troubles.push(PARTNER_SILENT.into());
         }
         troubles

@@ -23,15 +23,15 @@ use tokio::time::timeout;
 use super::apply::guest_paths;
 use super::device_list::DeviceList;
 use super::level3::DiskFailure;
+use super::network::Network;
 use super::part::{Part, RunningGuest};
+use super::partner::Partner;
 use super::{Am, Inbox, Outbox, Stay, lease, tick_interval};
 use crate::disks::{Disks, Troubles};
 use crate::guest::file_systems::FileSystems;
 use crate::guest::{self, GuestNotice, GuestTask};
-use crate::links::{Pace, Tls};
+use crate::links::Pace;
 use crate::master::{MasterLink, MasterNotice};
-use crate::nics::Nics;
-use crate::nics::learned::{Learned, Writer};
 use crate::paths::Paths;
 use crate::snapshots::Snapshots;
 use crate::started::{self, End, MarkerError, Started};
@@ -129,29 +129,24 @@ impl Am {
         let guest_paths = guest_paths(&config);
         Ok(Self {
             keeper: Keeper::new(config.host, Duration::from_millis(config.times.grace_ms), config.vm.clone(), since),
-            tls: Tls::new(&identity),
+            partner: Partner::new(&identity),
             known: identity.known().clone(),
-            learned: Learned::read(&paths.learned()),
-            learned_writer: Writer::default(),
+            network: Network::new(&config, &paths),
             qemu: Qemu { has_kvm: config.has_kvm, ..Qemu::at(&config.qemu, config.qemu_data_dir.as_deref()) },
-            filters: crate::nics::Filters::new(&config.filters),
             config,
             config_path: config_path.to_owned(),
             paths,
             gate,
-            keeping_nics: None,
             host_leases,
             disks,
             disk_failure: DiskFailure::default(),
             master,
             reporting: Reporting::default(),
-            links: None,
             memory: super::memory::MemoryWatch::new(),
             part: Part::Idle,
             troubles: Troubles::default(),
             role: None,
             too_old: false,
-            partner_heard: false,
             pace: Pace::Busy,
             paused_at: None,
             inbox,
@@ -220,17 +215,9 @@ impl Am {
     /// the marker is missing. The keeper lets the guest run for a while without a lease; the gate is closed until there is one.
     async fn take_up_guest(&mut self, since: Generation, guest: Guest) -> Stay {
         tracing::info!(%since, pid = guest.pid(), "taking up the guest of an earlier ev-am");
-        let gate = Arc::clone(&self.gate);
         let (hold, origin) = self.hold_of_taken_up();
         self.take_up_note(since);
-        let nics = Nics::connect(
-            self.vm(),
-            &self.guest_paths(),
-            Arc::new(move || gate.is_open()),
-            Arc::clone(&hold),
-            &self.filters,
-        )
-        .await;
+        let nics = self.connect_nics(&hold).await;
         let task = GuestTask::attach(since, guest, self.outbox.guest.clone());
         self.part = Part::Running(Box::new(RunningGuest::new(task, nics, hold, origin)));
         let Some((_, GuestNotice::Up { running, accelerator, guest: up })) = self.inbox.guest.recv().await else {
