@@ -1,6 +1,6 @@
 //! Carrying out what the keeper decided.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ev_core::authority::AuthorityChange;
 use ev_core::availability::keeper::{Action, Gate as GateState, Role, in_order};
@@ -37,16 +37,8 @@ impl Am {
                 Action::Start { since } => self.start(since).await,
                 Action::Continue { since } => self.go_on(since).await,
                 Action::PowerDown => self.with_guest(|guest| guest.task.powerdown()),
-                Action::Pause => {
-                    tracing::warn!("the lease ran out: the guest is paused");
-                    self.paused_at = Some(Instant::now());
-                    self.with_guest(|guest| guest.task.pause());
-                }
-                Action::Resume => {
-                    let paused_ms = self.paused_at.take().map(|at| at.elapsed().as_millis());
-                    tracing::info!(paused_ms, "the lease is back: the guest continues");
-                    self.with_guest(|guest| guest.task.resume());
-                }
+                Action::Pause => self.pause_without_lease(),
+                Action::Resume => self.resume_with_lease(),
                 Action::End { cause } => self.end(cause),
                 Action::NoteLastHost(record) => self.note_last_host(&record),
                 Action::ForgetLastHost => may_propose = self.forget_last_host(),
@@ -80,7 +72,7 @@ impl Am {
         }
     }
 
-    fn with_guest(&self, order: impl FnOnce(&RunningGuest)) {
+    pub(super) fn with_guest(&self, order: impl FnOnce(&RunningGuest)) {
         if let Some(guest) = self.part.guest() {
             order(guest);
         }

@@ -10,20 +10,20 @@ use ev_wire::peer::{DirectedVm, Directive, ProposeRefusal};
 
 use super::device_list::DeviceList;
 use super::part::Part;
-use super::{Am, DISK_REPAIR_INTERVAL, Event, LOOK_INTERVAL, Stay, tick_interval};
+use super::{Am, Event, Stay};
 use crate::checkpoint::waiting::DiskNotice;
 use crate::guest::GuestNotice;
 use crate::guest::inside::InsideWatch;
-use crate::links::{Channel, Pace};
+use crate::links::Channel;
 use crate::local::LocalCall;
 use crate::master::{MasterNotice, ProposeFailure};
-use crate::{beat, disks, started};
+use crate::{disks, started};
 
 impl Am {
     pub(super) async fn handle(&mut self, event: Event) -> Stay {
         match event {
             Event::Master(MasterNotice::Directive { asked_at, directive, report }) => {
-                self.reporting.answered(asked_at, *report);
+                self.leases.answered(asked_at, *report);
                 let Directive { vm, lease_ms } = *directive;
                 let Some(vm) = vm else { return self.step(KeeperEvent::VmGone).await };
                 let news = self.news_of(vm);
@@ -314,71 +314,6 @@ impl Am {
             tracing::error!(%error, "the guest's end is not on record; after a restart of this AM it counts as a crash");
         }
         self.step(KeeperEvent::Ended { cause, clean }).await
-    }
-
-    async fn tick(&mut self) -> Stay {
-        let interval = tick_interval(self.pace).as_millis();
-        self.ticks = self.ticks.wrapping_add(1);
-        let ticks = u128::from(self.ticks);
-        if ticks.is_multiple_of(LOOK_INTERVAL.as_millis() / interval) {
-            self.look_at_nics().await;
-        }
-        if self.reopen_closed_disks() && self.halted_guest_has_its_disk_again().await == Stay::No {
-            return Stay::No;
-        }
-        self.look_at_halted_guest();
-        self.snapshots.tick();
-        let repair = ticks.is_multiple_of(DISK_REPAIR_INTERVAL.as_millis() / interval);
-        if repair || self.disks.storage_was_tried() {
-            self.disks.close_failed(std::time::Instant::now(), &self.keeper.vm().authority);
-        }
-        if repair {
-            self.memory.look();
-            self.disks.close_without_metadata(&self.keeper.vm().authority);
-        }
-        if repair && self.disks.all_open().is_none() {
-            self.act_on_disks();
-        }
-        if self.look_at_own_disks().await == Stay::No {
-            return Stay::No;
-        }
-        self.set_pace();
-        self.step(KeeperEvent::Tick).await
-    }
-
-    /// Lets this process and its links rest while the VM does.
-    fn set_pace(&mut self) {
-        let pace = if self.is_at_rest() { Pace::Rest } else { Pace::Busy };
-        self.partner.set_pace(pace);
-        if std::mem::replace(&mut self.pace, pace) != pace {
-            self.inbox.tick = beat::interval(tick_interval(pace));
-        }
-    }
-
-    /// Whether there were any.
-    fn reopen_closed_disks(&mut self) -> bool {
-        let reopened = self.disks.reopen_closed();
-        if reopened.is_empty() {
-            return false;
-        }
-        for disk in &reopened {
-            self.troubles.forget(*disk);
-        }
-        self.snapshots.look();
-        self.keep_marker();
-        self.act_on_disks();
-        true
-    }
-
-    /// New storage in the old one's place lacks the marker of the guest that runs.
-    fn keep_marker(&self) {
-        let Some(guest) = self.part.guest() else { return };
-        let path = self.paths.started();
-        if matches!(started::read(&path), Ok(None))
-            && let Err(error) = started::write(&path, guest.task.since(), None)
-        {
-            tracing::error!(%error, "after a restart of this AM the guest will count as lost");
-        }
     }
 
     fn terminate(&self) -> Stay {

@@ -65,7 +65,8 @@ impl Am {
 
     pub(super) fn settle_measurement(&mut self) {
         let against = self.against_measurement();
-        let lacks_lease = self.paused_at.is_some() && matches!(self.keeper.guest_state(), GuestState::Paused { .. });
+        let lacks_lease =
+            self.leases.has_paused_guest() && matches!(self.keeper.guest_state(), GuestState::Paused { .. });
         let Some(guest) = self.part.guest_mut() else { return };
         let Some(measurement) = &mut guest.measurement else { return };
         if let Some(why) = against {

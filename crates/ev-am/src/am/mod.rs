@@ -26,12 +26,11 @@ mod partner;
 mod report;
 mod setup;
 mod snapshots;
+mod tick;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use ev_core::availability::keeper::{self, Keeper};
-use ev_core::availability::lease::Reporting;
 use ev_core::ids::Generation;
 use ev_core::report::EndCause;
 use ev_core::vm::Vm;
@@ -39,7 +38,7 @@ use ev_mirror::{DiskEvent, Gate};
 use ev_vm::Qemu;
 use ev_wire::am::AmConfig;
 use ev_wire::identity::KnownPeers;
-use ev_wire::lease::{LeaseFiles, boot_time};
+use ev_wire::lease::boot_time;
 use tokio::signal::unix::Signal;
 use tokio::sync::mpsc;
 use tokio::time::Interval;
@@ -47,7 +46,7 @@ use tokio::time::Interval;
 use crate::checkpoint::active::ActiveNotice;
 use crate::disks::{Disks, Troubles};
 use crate::guest::{self, file_systems::FileSystems};
-use crate::links::{Channel, LinkNotice, Pace};
+use crate::links::{Channel, LinkNotice};
 use crate::local::LocalCall;
 use crate::master::{MasterLink, MasterNotice};
 use crate::paths::Paths;
@@ -56,20 +55,6 @@ use crate::snapshots::Snapshots;
 use part::Part;
 
 pub use setup::run;
-
-/// How often the keeper is told that time passed, and the report is made again. The gate does not depend on it. This often coincides with the
-/// moments at which the control links speak, so that it seldom wakes the process.
-fn tick_interval(pace: Pace) -> Duration {
-    match pace {
-        Pace::Busy => Duration::from_millis(200),
-        Pace::Rest => Duration::from_millis(500),
-    }
-}
-
-/// Between two looks at the NICs.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Between two attempts to get a disk that can't be used into service.
-const DISK_REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What happened.
 enum Event {
@@ -149,14 +134,10 @@ struct Am {
     keeper: Keeper,
     gate: Arc<Gate>,
     network: network::Network,
-    /// Signs of life for the host's daemon, and the leases that it renews. `None`: this process renews alone.
-    host_leases: Option<Arc<LeaseFiles>>,
+    leases: lease::Leases,
     disks: Disks,
     disk_failure: level3::DiskFailure,
     master: MasterLink,
-    reporting: Reporting,
-    /// The last report had a failed disk. So has the first one, if it comes before the replicas are created.
-    reported_failure: bool,
     partner: partner::Partner,
     qemu: Qemu,
     memory: memory::MemoryWatch,
@@ -166,12 +147,9 @@ struct Am {
     role: Option<keeper::Role>,
     /// The VM has settings that this program does not know.
     too_old: bool,
-    pace: Pace,
-    /// When this process paused the guest for lack of a lease.
-    paused_at: Option<std::time::Instant>,
     inbox: Inbox,
     outbox: Outbox,
-    ticks: u32,
+    ticks: tick::Ticks,
     /// QEMU has stopped the guest because of a disk.
     halt: Option<halted::Halt>,
     file_systems: FileSystems,

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ev_core::availability::keeper::{self, Keeper};
-use ev_core::availability::lease::Reporting;
 use ev_core::ids::Generation;
 use ev_core::report::{EndCause, GuestState};
 use ev_failpoint::{Step, reach};
-use ev_mirror::{DiskEvent, Gate};
+use ev_mirror::DiskEvent;
 use ev_vm::{Guest, Qemu, RunState, log};
 use ev_wire::am::AmConfig;
 use ev_wire::identity::Identity;
@@ -22,11 +21,13 @@ use tokio::time::timeout;
 
 use super::apply::guest_paths;
 use super::device_list::DeviceList;
+use super::lease::Leases;
 use super::level3::DiskFailure;
 use super::network::Network;
 use super::part::{Part, RunningGuest};
 use super::partner::Partner;
-use super::{Am, Inbox, Outbox, Stay, lease, tick_interval};
+use super::tick::{Ticks, tick_interval};
+use super::{Am, Inbox, Outbox, Stay};
 use crate::disks::{Disks, Troubles};
 use crate::guest::file_systems::FileSystems;
 use crate::guest::{self, GuestNotice, GuestTask};
@@ -116,8 +117,8 @@ impl Am {
         let identity = Identity::load(&config.certificate, &config.key, &config.authority_certificate)
             .context("cannot use this host's certificate")?;
         identity.known().set(config.known.clone());
-        let host_leases = lease::files(&config.run_dir);
-        let gate = Arc::new(Gate::with_host_leases(host_leases.clone()));
+        let leases = Leases::new(&config.run_dir);
+        let gate = Arc::new(leases.new_gate());
         let (events, disk_events) = sync_channel(EVENTS_MAX);
         let snapshots = Snapshots::open(paths.replica(0));
         let disks = Disks::open(&config, &config.vm, &gate, events);
@@ -137,27 +138,23 @@ impl Am {
             config_path: config_path.to_owned(),
             paths,
             gate,
-            host_leases,
+            leases,
             disks,
             disk_failure: DiskFailure::default(),
             master,
-            reporting: Reporting::default(),
             memory: super::memory::MemoryWatch::new(),
             part: Part::Idle,
             troubles: Troubles::default(),
             role: None,
             too_old: false,
-            pace: Pace::Busy,
-            paused_at: None,
             inbox,
             outbox,
-            ticks: 0,
+            ticks: Ticks::new(),
             halt: None,
             file_systems: FileSystems::new(guest_paths),
             snapshots,
             changing: None,
             changes: 0,
-            reported_failure: false,
             device_list: DeviceList::default(),
         })
     }
@@ -172,9 +169,7 @@ impl Am {
         if left.guest.is_some() {
             report.guest = GuestState::Running { since };
         }
-        self.reporting.asked(boot_time());
-        self.reported_failure = report.has_failed_disk();
-        self.master.report(report);
+        self.send_report(boot_time(), report);
         let known = left.marker.as_ref().and_then(|marker| marker.end.clone());
         if let Some(guest) = left.guest {
             return self.take_up_guest(since, guest).await;
