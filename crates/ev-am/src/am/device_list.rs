@@ -21,14 +21,27 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::sleep;
 
 use super::Am;
-use super::devices::{DeviceChange, difference};
+use super::devices::difference;
 
 /// Pause before a QEMU that did not list its devices is asked again.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
 
 /// Whether the guest's devices are known to be those of the record.
 #[derive(Debug, Default)]
-pub(super) enum DeviceList {
+pub(super) struct DeviceList(Stage);
+
+impl DeviceList {
+    pub(super) fn make_due(&mut self) {
+        self.0 = Stage::Due;
+    }
+
+    pub(super) fn note_compared(&mut self) {
+        self.0 = Stage::Compared;
+    }
+}
+
+#[derive(Debug, Default)]
+enum Stage {
     #[default]
     Compared,
     Due,
@@ -53,40 +66,39 @@ async fn ask(qemu: Guest, answer: oneshot::Sender<BTreeSet<String>>) {
 impl Am {
     /// Continues a comparison that is due. Call this after each event.
     pub(super) fn settle_device_list(&mut self) {
-        let is_changing = self.changing.as_ref().is_some_and(DeviceChange::is_under_way);
-        self.device_list = match std::mem::take(&mut self.device_list) {
-            DeviceList::Compared => return,
+        let is_changing = self.devices.are_under_way();
+        self.device_list.0 = match std::mem::take(&mut self.device_list.0) {
+            Stage::Compared => return,
             // A list that was requested before the change can be older than the change.
-            DeviceList::Due | DeviceList::Asked(_) if is_changing => DeviceList::Due,
-            DeviceList::Due => self.ask_for_devices(),
-            DeviceList::Asked(mut list) => match list.try_recv() {
+            Stage::Due | Stage::Asked(_) if is_changing => Stage::Due,
+            Stage::Due => self.ask_for_devices(),
+            Stage::Asked(mut list) => match list.try_recv() {
                 Ok(devices) => self.compare_devices(&devices),
-                Err(TryRecvError::Empty) => DeviceList::Asked(list),
-                Err(TryRecvError::Closed) => DeviceList::Due,
+                Err(TryRecvError::Empty) => Stage::Asked(list),
+                Err(TryRecvError::Closed) => Stage::Due,
             },
         };
     }
 
-    fn ask_for_devices(&self) -> DeviceList {
+    fn ask_for_devices(&self) -> Stage {
         let qemu = self.part.guest().and_then(|guest| guest.qemu.clone());
         // A guest without the PCI bridge can't release devices. If this program is too old for the VM's settings, it
         // does not know which devices the record has.
         let Some(qemu) = qemu.filter(|_| self.vm().config.devices.has_bridge && !self.too_old) else {
-            return DeviceList::Compared;
+            return Stage::Compared;
         };
         let (answer, list) = oneshot::channel();
         tokio::spawn(ask(qemu, answer));
-        DeviceList::Asked(list)
+        Stage::Asked(list)
     }
 
-    fn compare_devices(&mut self, devices: &BTreeSet<String>) -> DeviceList {
-        let Some(since) = self.part.guest().map(|guest| guest.task.since()) else { return DeviceList::Compared };
+    fn compare_devices(&mut self, devices: &BTreeSet<String>) -> Stage {
+        let Some(since) = self.part.guest().map(|guest| guest.task.since()) else { return Stage::Compared };
         let spec = self.present_spec();
-        let Some((wish, device, part)) = difference(self.vm(), &spec, devices) else { return DeviceList::Compared };
+        let Some((wish, device, part)) = difference(self.vm(), &spec, devices) else { return Stage::Compared };
         tracing::warn!(?wish, ?device, "the guest has other devices than the pool state says");
-        self.changes = self.changes.wrapping_add(1);
-        self.changing = Some(DeviceChange::found(wish, (device, part), since, self.changes));
+        self.devices.note_difference(wish, (device, part), since);
         // There can be a difference in another device, too. So the devices are compared again after this change.
-        DeviceList::Due
+        Stage::Due
     }
 }

@@ -28,7 +28,6 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::timeout;
 
 use super::Am;
-use super::device_list::DeviceList;
 use super::part::RunningGuest;
 use crate::disks::Made;
 
@@ -63,8 +62,37 @@ impl Wish {
     }
 }
 
+/// One device changes at a time.
+#[derive(Default)]
+pub(super) struct DeviceChanges {
+    change: Option<DeviceChange>,
+    /// How many there were.
+    count: u32,
+}
+
+impl DeviceChanges {
+    /// Why no checkpoint may be taken now, if so.
+    pub(super) fn forbid_checkpoints(&self) -> Option<&str> {
+        self.change.as_ref()?.forbids_checkpoints()
+    }
+
+    pub(super) fn are_under_way(&self) -> bool {
+        self.change.as_ref().is_some_and(DeviceChange::is_under_way)
+    }
+
+    /// The guest's devices differ from the record, and no job has asked for that.
+    pub(super) fn note_difference(&mut self, wish: Wish, what: (Device, Pluggable), since: Generation) {
+        self.change = Some(DeviceChange::found(wish, what, since, self.next_number()));
+    }
+
+    fn next_number(&mut self) -> u32 {
+        self.count = self.count.wrapping_add(1);
+        self.count
+    }
+}
+
 /// A change of a device that is under way, or whose outcome is not in the record yet.
-pub(super) struct DeviceChange {
+struct DeviceChange {
     wish: Wish,
     device: Device,
     /// The device as QEMU knows it. It is needed to undo the change when the record no longer names the device.
@@ -100,7 +128,7 @@ impl DeviceChange {
 
     /// A difference between the guest and the record, as a change that no job waits for. If the guest has released the
     /// device, QEMU must still remove the disk or network backend.
-    pub(super) fn found(wish: Wish, what: (Device, Pluggable), since: Generation, number: u32) -> Self {
+    fn found(wish: Wish, what: (Device, Pluggable), since: Generation, number: u32) -> Self {
         let change = Self::new(wish, what, since, number);
         match wish {
             Wish::Plug => {
@@ -123,7 +151,7 @@ impl DeviceChange {
     }
 
     /// Why no checkpoint may be taken now, if so.
-    pub(super) fn forbids_checkpoints(&self) -> Option<&str> {
+    fn forbids_checkpoints(&self) -> Option<&str> {
         match self.stage {
             Stage::Waiting | Stage::Working(_) | Stage::Over(Ok(())) => Some(&self.why),
             Stage::Over(Err(_)) | Stage::Agreed => None,
@@ -131,7 +159,7 @@ impl DeviceChange {
     }
 
     /// Whether the guest's devices can still change because of this order, or a job can still ask for the outcome.
-    pub(super) fn is_under_way(&self) -> bool {
+    fn is_under_way(&self) -> bool {
         match self.stage {
             Stage::Waiting | Stage::Working(_) | Stage::Over(Ok(())) => true,
             Stage::Over(Err(_)) => self.begun.elapsed() < JOB_TIME_MAX,
@@ -226,7 +254,7 @@ impl Am {
             }
             (Wish::Plug, Some(Presence::FromNextStart)) | (Wish::Unplug, Some(_)) => {}
         }
-        if let Some(change) = &mut self.changing {
+        if let Some(change) = &mut self.devices.change {
             let answer = change.answer();
             let is_same = (change.wish, change.device) == (wish, device);
             if change.device != device && matches!(change.stage, Stage::Over(Ok(()))) {
@@ -235,15 +263,15 @@ impl Am {
             }
             if is_same && matches!(answer, AmAnswer::Refused(_)) {
                 // The next such order is a new attempt.
-                self.changing = None;
+                self.devices.change = None;
             }
             if is_same || answer == AmAnswer::UnderWay {
                 return answer;
             }
         }
         let Some(part) = Pluggable::of(self.vm(), device, &self.guest_paths()) else { return AmAnswer::UnderWay };
-        self.changes = self.changes.wrapping_add(1);
-        self.changing = Some(DeviceChange::new(wish, (device, part), since, self.changes));
+        let number = self.devices.next_number();
+        self.devices.change = Some(DeviceChange::new(wish, (device, part), since, number));
         tracing::info!(?wish, ?device, "changing a device of the guest");
         self.settle_level3();
         AmAnswer::UnderWay
@@ -252,7 +280,7 @@ impl Am {
     /// Goes on with a change that is under way. To be called after each event.
     pub(super) fn settle_device(&mut self) {
         self.hear_of_device();
-        let Some(change) = &self.changing else { return };
+        let Some(change) = &self.devices.change else { return };
         let guest = self.part.guest().filter(|guest| guest.task.since() == change.since);
         let presence = self.vm().config.presence_of(change.device);
         let next = match (&change.stage, guest) {
@@ -266,7 +294,7 @@ impl Am {
             }
             (Stage::Waiting | Stage::Working(_) | Stage::Over(_) | Stage::Agreed, Some(_)) => return,
         };
-        match (next, &mut self.changing) {
+        match (next, &mut self.devices.change) {
             (Some(stage), Some(change)) => change.stage = stage,
             (_, changing) => *changing = None,
         }
@@ -275,14 +303,14 @@ impl Am {
     /// Undoes a change that the record does not show in time. Call this only when the pool master has just sent the
     /// record. A host that is cut off has an old record, and its guest may be using the device.
     pub(super) fn undo_forgotten_device(&mut self) {
-        let Some(change) = &self.changing else { return };
+        let Some(change) = &self.devices.change else { return };
         // If this program is too old for the VM's settings, it does not know which devices the record has.
         if self.too_old || !change.is_forgotten(self.vm().config.presence_of(change.device), Instant::now()) {
             return;
         }
         tracing::warn!(device = ?change.device, "the pool state does not name a change of a device: undoing it");
-        self.changes = self.changes.wrapping_add(1);
-        self.changing = Some(change.undone(self.changes));
+        let number = self.devices.next_number();
+        self.devices.change = self.devices.change.take().map(|change| change.undone(number));
     }
 
     /// Looks for a change that an earlier process has made and that the record does not show. After that, the job
@@ -294,13 +322,13 @@ impl Am {
         let Ok(Ok(devices)) = timeout(LIST_TIME_MAX, qemu.devices()).await else { return };
         let spec = self.present_spec();
         let Some((wish, device, part)) = difference(self.vm(), &spec, &devices) else {
-            self.device_list = DeviceList::Compared;
+            self.device_list.note_compared();
             return;
         };
         tracing::warn!(?wish, ?device, "the guest has other devices than the pool state says");
-        self.changes = self.changes.wrapping_add(1);
-        let change = DeviceChange::new(wish, (device, part), since, self.changes);
-        self.changing = Some(DeviceChange { stage: Stage::Over(Ok(())), ..change });
+        let number = self.devices.next_number();
+        let change = DeviceChange::new(wish, (device, part), since, number);
+        self.devices.change = Some(DeviceChange { stage: Stage::Over(Ok(())), ..change });
     }
 
     pub(super) fn present_spec(&self) -> GuestSpec {
@@ -326,7 +354,7 @@ impl Am {
     }
 
     fn hear_of_device(&mut self) {
-        let Some(DeviceChange { stage, wish, device, .. }) = &mut self.changing else { return };
+        let Some(DeviceChange { stage, wish, device, .. }) = &mut self.devices.change else { return };
         let Stage::Working(outcome) = stage else { return };
         let result = match outcome.try_recv() {
             Ok(result) => result,
@@ -336,7 +364,7 @@ impl Am {
         tracing::info!(?wish, ?device, ?result, "the change of the device is over");
         if result.is_err() {
             // The guest may still have got or released the device. So its devices are compared with the record.
-            self.device_list = DeviceList::Due;
+            self.device_list.make_due();
         }
         *stage = Stage::Over(result);
     }

@@ -8,7 +8,6 @@ use ev_vm::{Exit, ShutdownReason};
 use ev_wire::am::{AmAnswer, AmCall};
 use ev_wire::peer::{DirectedVm, Directive, ProposeRefusal};
 
-use super::device_list::DeviceList;
 use super::part::Part;
 use super::{Am, Event, Stay};
 use crate::checkpoint::waiting::DiskNotice;
@@ -113,7 +112,7 @@ impl Am {
                 Stay::Yes
             }
             GuestNotice::DeviceReleased => {
-                self.device_list = DeviceList::Due;
+                self.device_list.make_due();
                 Stay::Yes
             }
             GuestNotice::Gone { exit, shutdown, log } => {
@@ -188,16 +187,7 @@ impl Am {
                 self.on_epoch(DiskNotice::Lost { disk, session });
                 Stay::Yes
             }
-            DiskEvent::AheadStuck { disk, session } => {
-                let full = self.disks.writes_wait_for_room();
-                self.disk_failure.is_stuck = true;
-                self.disk_failure.is_full = full;
-                tracing::warn!(%disk, %session, full, "the guest waits for a disk that is full or failed here; it continues on the standby");
-                match self.config.partner {
-                    Some(host) => self.step(KeeperEvent::SwitchTo { host }).await,
-                    None => Stay::Yes,
-                }
-            }
+            DiskEvent::AheadStuck { disk, session } => self.disk_is_stuck(disk, session).await,
             DiskEvent::Snapshot { disk, filling } => {
                 self.snapshots.begun(disk, filling);
                 Stay::Yes

@@ -20,9 +20,19 @@ use super::{Am, Stay};
 const PAUSE_FIRST: Duration = Duration::from_secs(2);
 const PAUSE_LAST: Duration = Duration::from_secs(60);
 
+#[derive(Debug, Default)]
+pub(super) struct HaltWatch(Option<Halt>);
+
+impl HaltWatch {
+    /// Whether a disk has stopped the guest lately.
+    pub(super) fn is_on(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
 /// Since an error stopped the guest, and until it has run for a while without another one.
 #[derive(Debug)]
-pub(super) struct Halt {
+struct Halt {
     why: String,
     retry_at: Instant,
     pause: Duration,
@@ -63,18 +73,18 @@ impl Am {
     /// QEMU has stopped the guest because of a disk.
     pub(super) fn guest_halted(&mut self, why: String) {
         tracing::error!(why, "QEMU stopped the guest because a disk gave an error; it continues when the disk works");
-        match &mut self.halt {
+        match &mut self.halt.0 {
             Some(halt) => halt.again(why),
-            None => self.halt = Some(Halt::new(why, Instant::now())),
+            None => self.halt.0 = Some(Halt::new(why, Instant::now())),
         }
     }
 
     /// To be called with each tick.
     pub(super) fn look_at_halted_guest(&mut self) {
         if self.part.guest().is_none() {
-            self.halt = None;
+            self.halt.0 = None;
         }
-        if self.halt.is_none() {
+        if self.halt.0.is_none() {
             return;
         }
         let runs = matches!(self.keeper.guest_state(), GuestState::Running { .. });
@@ -83,14 +93,14 @@ impl Am {
         if !runs || !is_whole || self.standby_may_go_on() {
             return;
         }
-        match self.halt.as_mut().map(|halt| halt.next(Instant::now())) {
+        match self.halt.0.as_mut().map(|halt| halt.next(Instant::now())) {
             Some(Next::Continue) => {
                 tracing::info!("the guest is told to repeat what its disk could not do");
                 if let Some(guest) = self.part.guest() {
                     guest.task.resume();
                 }
             }
-            Some(Next::Over) => self.halt = None,
+            Some(Next::Over) => self.halt.0 = None,
             Some(Next::Wait) | None => {}
         }
     }
@@ -98,7 +108,7 @@ impl Am {
     /// A replica that had failed is in service again. If the record does not count on it, the guest is served from the other host.
     pub(super) async fn halted_guest_has_its_disk_again(&mut self) -> Stay {
         let counts = self.vm().authority.holds_all_good(self.config.host);
-        if self.halt.take_if(|_| counts).is_none() {
+        if self.halt.0.take_if(|_| counts).is_none() {
             return Stay::Yes;
         }
         tracing::warn!("the storage under the halted guest may have lost writes: the guest must start again");
@@ -107,7 +117,7 @@ impl Am {
 
     /// For people, while the guest stands still.
     pub(super) fn halt_in_words(&self) -> Option<String> {
-        let halt = self.halt.as_ref().filter(|halt| halt.stands)?;
+        let halt = self.halt.0.as_ref().filter(|halt| halt.stands)?;
         Some(format!(
             "the guest stands still because {}. It continues, or starts again, automatically when the disk works: check the storage",
             halt.why

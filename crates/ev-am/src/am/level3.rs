@@ -8,14 +8,13 @@ use ev_core::availability::keeper::{Event as KeeperEvent, Role};
 use ev_core::checkpoint::{Epoch, Proposal, Standing};
 use ev_core::flushes::LEVEL3_PART;
 use ev_core::ids::Generation;
-use ev_core::report::{EndCause, GuestState, Level3Report, ReplicaState};
+use ev_core::report::{EndCause, GuestState, Level3Report};
 use ev_failpoint::{Step, reach};
 use ev_net::OutputHold;
 use ev_vm::ram::{RamFile, TrackedMemory, find_library};
 use ev_vm::{GuestSpec, Memory};
 use ev_wire::lease::HeardFile;
 
-use super::devices::DeviceChange;
 use super::part::{Part, RunningGuest};
 use super::{Am, Stay, WentOn};
 use crate::checkpoint::active::{Active, ActiveNotice, ActiveSpec, Limits, Obstacle, Origin, Wish};
@@ -23,17 +22,6 @@ use crate::checkpoint::waiting::{DiskNotice, MakeSpec, TakenOver, Waiting, Waiti
 use crate::guest::GuestTask;
 use crate::links::{Channel, Stream};
 use crate::started;
-
-/// Whether disks of this host have failed. The keeper needs to know this.
-#[derive(Debug, Default)]
-pub(super) struct DiskFailure {
-    /// The guest waits for a disk here, and the standby has the data.
-    pub(super) is_stuck: bool,
-    /// The guest waits for room, and not because the disk failed.
-    pub(super) is_full: bool,
-    /// Whether the AM last told the keeper that disks have failed.
-    told: bool,
-}
 
 /// Lets the guest go on in the QEMU that waited.
 async fn resume(TakenOver { qemu, loading, continued, .. }: TakenOver) -> Result<Box<WentOn>, String> {
@@ -134,7 +122,7 @@ impl Am {
     }
 
     /// What the record leaves to the partner.
-    fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> Standing {
         let (vm, host) = (self.vm(), self.config.host);
         let record = &vm.authority;
         if record.active != Some(host) {
@@ -156,7 +144,7 @@ impl Am {
         if self.is_measuring() {
             return Wish::No(Obstacle::Measuring);
         }
-        if let Some(why) = self.changing.as_ref().and_then(DeviceChange::forbids_checkpoints) {
+        if let Some(why) = self.devices.forbid_checkpoints() {
             return Wish::No(Obstacle::DeviceChange(why.to_owned()));
         }
         if !self.vm().sends_memory() {
@@ -185,20 +173,6 @@ impl Am {
     /// Whether the record lets the partner go on from the guest's memory.
     pub(super) fn standby_may_go_on(&self) -> bool {
         self.vm().authority.memory.is_some() && self.standing() == Standing::MayGoOn
-    }
-
-    /// Tells the keeper when a disk here fails, or works again. A disk with single unreadable blocks serves the guest better than no
-    /// disk, so it counts as failed only while the standby is there.
-    pub(super) async fn look_at_own_disks(&mut self) -> Stay {
-        let has_room_again = self.disk_failure.is_full && !self.disks.writes_wait_for_room();
-        let can_be_stuck = self.part.guest().is_some() && self.standing() != Standing::Nothing && !has_room_again;
-        self.disk_failure.is_stuck &= can_be_stuck;
-        let broken = self.disks.reports().iter().any(|disk| disk.local == ReplicaState::Failed);
-        let failed = broken || (self.disk_failure.is_stuck && self.partner.is_heard());
-        if std::mem::replace(&mut self.disk_failure.told, failed) == failed {
-            return Stay::Yes;
-        }
-        self.step(KeeperEvent::OwnDisks { failed }).await
     }
 
     /// The guest has ended: its disks wait again for whom the record calls good, and what was written ahead is copied.

@@ -7,7 +7,6 @@ use ev_core::report::{GuestState, Level3State};
 use ev_wire::am::{AmAnswer, MeasureOrder};
 
 use super::Am;
-use super::devices::DeviceChange;
 use crate::checkpoint::active::{MeasureSpec, Measurement};
 
 const NOT_RUNNING: &str = "the guest is not running";
@@ -25,10 +24,10 @@ impl Am {
         let runs = matches!(self.keeper.guest_state(), GuestState::Running { .. });
         let reasons = [
             (!runs, NOT_RUNNING),
-            (self.halt.is_some(), "a disk of the guest has failed"),
+            (self.halt.is_on(), "a disk of the guest has failed"),
             (self.vm().moving.is_some(), "the VM is being moved"),
             (self.vm().sends_memory(), "the VM is at Level 3"),
-            (self.changing.as_ref().and_then(DeviceChange::forbids_checkpoints).is_some(), "a device is being changed"),
+            (self.devices.forbid_checkpoints().is_some(), "a device is being changed"),
             (self.snapshots.taking.as_ref().is_some_and(|work| work.is_under_way()), "a snapshot is being taken"),
         ];
         reasons.into_iter().find_map(|(applies, why)| applies.then_some(why))

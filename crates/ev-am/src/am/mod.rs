@@ -10,6 +10,7 @@
 mod apply;
 mod device_list;
 mod devices;
+mod disk_failure;
 mod events;
 mod grow;
 mod halted;
@@ -125,6 +126,7 @@ struct WentOn {
     continued: ev_net::Continued,
 }
 
+/// A part with the name of a file keeps its fields to that file.
 struct Am {
     config: AmConfig,
     config_path: std::path::PathBuf,
@@ -136,7 +138,7 @@ struct Am {
     network: network::Network,
     leases: lease::Leases,
     disks: Disks,
-    disk_failure: level3::DiskFailure,
+    disk_failure: disk_failure::DiskFailure,
     master: MasterLink,
     partner: partner::Partner,
     qemu: Qemu,
@@ -150,14 +152,10 @@ struct Am {
     inbox: Inbox,
     outbox: Outbox,
     ticks: tick::Ticks,
-    /// QEMU has stopped the guest because of a disk.
-    halt: Option<halted::Halt>,
+    halt: halted::HaltWatch,
     file_systems: FileSystems,
     snapshots: Snapshots,
-    /// The guest gets or loses a device.
-    changing: Option<devices::DeviceChange>,
-    /// How many such changes there were.
-    changes: u32,
+    devices: devices::DeviceChanges,
     device_list: device_list::DeviceList,
 }
 

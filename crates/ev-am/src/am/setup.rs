@@ -21,8 +21,10 @@ use tokio::time::timeout;
 
 use super::apply::guest_paths;
 use super::device_list::DeviceList;
+use super::devices::DeviceChanges;
+use super::disk_failure::DiskFailure;
+use super::halted::HaltWatch;
 use super::lease::Leases;
-use super::level3::DiskFailure;
 use super::network::Network;
 use super::part::{Part, RunningGuest};
 use super::partner::Partner;
@@ -150,11 +152,10 @@ impl Am {
             inbox,
             outbox,
             ticks: Ticks::new(),
-            halt: None,
+            halt: HaltWatch::default(),
             file_systems: FileSystems::new(guest_paths),
             snapshots,
-            changing: None,
-            changes: 0,
+            devices: DeviceChanges::default(),
             device_list: DeviceList::default(),
         })
     }
@@ -221,7 +222,7 @@ impl Am {
             return self.step(keeper::Event::Tick).await;
         };
         // Without an accelerator here, QEMU has not answered. Then its devices are compared as soon as it does.
-        self.device_list = DeviceList::Due;
+        self.device_list.make_due();
         if accelerator.is_some() {
             self.find_device_change(since, &up).await;
         }
