@@ -6,9 +6,10 @@ use std::os::unix::net::{UnixListener, UnixStream};
 
 use ev_engines::mirror::{Durability, Extent, Input, OpId, Write, WriteKind};
 
+use super::Thread;
 use super::engine::Engine;
+use super::ops::Origin;
 use super::ring::{self, Tag};
-use super::{Op, Origin, Thread};
 use crate::buffer::{IoBuffer, SendQueue};
 use crate::disk::spec::{DiskSpec, OpenError};
 use crate::nbd::{Allocation, AllocationExtent, Connection, DoneReply, Export, NbdError, ReadReply, Request, Zeroing};
@@ -271,19 +272,14 @@ impl Thread {
         if matches!(reply, Reply::Read(_)) {
             self.read_bytes += u64::from(bytes);
         }
-        self.next_op += 1;
         // On a replica the coordinator's numbers count.
         let first = if matches!(self.engine, Engine::Replica(_)) { OpId::BESIDE } else { 0 };
-        let op = OpId(first + self.next_op);
-        self.ops.insert(op, Op { data, origin: Origin::Guest { client, reply, bytes }, busy: false, over: false });
-        op
+        self.ops.add(first, Origin::Guest { client, reply, bytes }, data)
     }
 
     /// A flush that the AM asked for.
     pub(super) fn flush_for(&mut self, origin: Origin) {
-        self.next_op += 1;
-        let op = OpId(self.next_op);
-        self.ops.insert(op, Op { data: None, origin, busy: false, over: false });
+        let op = self.ops.add(0, origin, None);
         self.input(Input::Flush { op });
     }
 
@@ -332,9 +328,9 @@ impl Thread {
 
     /// Ends an operation towards whoever asked for it. A guest hears of it only while the gate is open.
     pub fn conclude(&mut self, op: OpId, verdict: Verdict) {
-        let Some(entry) = self.ops.get_mut(&op) else { return };
+        let Some(origin) = self.ops.replace_origin(op, Origin::Engine) else { return };
         let ok = !matches!(verdict, Verdict::Failed);
-        match std::mem::replace(&mut entry.origin, Origin::Engine) {
+        match origin {
             Origin::Guest { client, reply, bytes } => {
                 self.answer_guest(client, reply, bytes, verdict);
                 self.in_order(|order, _| order.ended(op, ok));
@@ -353,7 +349,7 @@ impl Thread {
             }
             Origin::Engine => {}
         }
-        self.drop_op(op);
+        self.ops.forget(op, &mut self.pool);
     }
 
     /// Answers a request of the guest as soon as the guest may hear of it.

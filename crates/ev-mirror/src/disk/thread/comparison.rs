@@ -59,7 +59,7 @@ impl Thread {
 
     /// Saves what the replica holds where the operation's data is about to replace it. Blocks the thread; repairs are rare and small.
     pub fn keep_replaced(&mut self, op: OpId, extent: Extent) {
-        let new = self.ops.get(&op).and_then(|entry| entry.data.as_ref()).expect("a repair has its data");
+        let new = self.ops.data(op).expect("a repair has its data");
         let kept = self.replaced.keep(self.store.replica_file(), extent.offset, new.data());
         if let Err(error) = &kept {
             tracing::error!(disk = %self.spec.disk, offset = extent.offset, %error, "a block that differs is not repaired, because the old one can't be kept");

@@ -7,10 +7,9 @@ use std::time::Instant;
 use ev_engines::checkpoint::{Epoch, Session};
 use ev_engines::mirror::{Action, Health, Input, LocalIo, MarkRefusal, Message, OpId, ReplicaInput, Write, WriteKind};
 
+use super::Thread;
 use super::clients::Verdict;
 use super::engine::Engine;
-use super::{Op, Origin, Thread};
-use crate::buffer::IoBuffer;
 use crate::disk::epochs::MarkError;
 use crate::disk::spec::DiskEvent;
 use crate::link::codec::LinkVersion;
@@ -164,15 +163,9 @@ impl Thread {
         }
         for action in self.actions.split_off(first_action) {
             match action {
-                Action::Stage { op, staged } => self.stage(op, staged),
+                Action::Stage { op, staged } => self.ops.stage(op, staged),
                 other => self.actions.push(other),
             }
-        }
-    }
-
-    pub fn stage(&mut self, op: OpId, staged: OpId) {
-        if let Some(entry) = self.ops.remove(&op) {
-            self.ops.insert(staged, entry);
         }
     }
 
@@ -206,8 +199,7 @@ impl Thread {
             }
             // It has written nothing; the AM, though, would want both replicas flushed.
             Input::Flush { op } => {
-                let of_client = matches!(self.ops.get(&op), Some(Op { origin: Origin::Guest { .. }, .. }));
-                self.conclude(op, if of_client { Verdict::Done } else { Verdict::Failed });
+                self.conclude(op, if self.ops.is_of_guest(op) { Verdict::Done } else { Verdict::Failed });
             }
             Input::Read { op, .. } | Input::Write { op, .. } => self.actions.push(Action::Fail { op }),
             Input::LocalDone { .. }
@@ -237,7 +229,7 @@ impl Thread {
 
     /// A read of a replica's own client has ended.
     pub fn read_beside(&mut self, op: OpId, ok: bool) {
-        let data: Option<IoBuffer> = self.ops.get_mut(&op).and_then(|entry| entry.data.take()).filter(|_| ok);
+        let data = self.ops.take_data(op).filter(|_| ok);
         self.conclude(op, data.map_or(Verdict::Failed, Verdict::Data));
     }
 }

@@ -78,7 +78,7 @@ impl Inline {
 impl Thread {
     /// Whether a write to the page cache could have to wait for the disk.
     pub fn is_storage_busy(&self) -> bool {
-        self.flushes > 0 || self.metadata.are_under_way()
+        self.locals.have_flush() || self.metadata.are_under_way()
     }
 
     /// Does the writes that wait, and carries out what follows from them.
@@ -104,9 +104,8 @@ impl Thread {
     }
 
     fn write_now(&mut self, slot: u32) -> io::Result<u32> {
-        let Some(local) = self.locals.get_mut(slot) else { return Ok(0) };
-        let Stage::Write { offset, .. } = local.stage else { return Ok(0) };
-        let buffer = self.ops.get(&local.op).and_then(|op| op.data.as_ref()).expect("kept while it is written");
+        let Some((op, Stage::Write { offset, .. })) = self.locals.get(slot) else { return Ok(0) };
+        let buffer = self.ops.data(op).expect("kept while it is written");
         loop {
             match self.store.replica_file().write_at(buffer.data(), offset) {
                 Ok(count) => return Ok(u32::try_from(count).expect("at most the longest write")),

@@ -1,14 +1,16 @@
 //! The engine's operations on this host's replica, carried out on the ring.
 
 use std::io;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ev_engines::mirror::{Durability, Extent, LocalIo, Message, OpId, ReadFrom, Write, WriteKind};
 
+use super::Thread;
 use super::engine::{Engine, Told};
 use super::ring::Tag;
-use super::{Origin, Thread};
+use super::slots::Slots;
 use crate::buffer::IoBuffer;
 use crate::link::codec::HASH_BLOCK_BYTES;
 use crate::trim::Trim;
@@ -16,10 +18,37 @@ use crate::trim::Trim;
 /// Zeroes are written in parts of this size where the file system can't make them itself. One request can be 4 GiB long.
 const ZEROES_BYTES_MAX: u32 = 1 << 20;
 
+/// The operations under way, by their slots.
+pub struct Locals {
+    slots: Slots<Local>,
+    /// How many of them are flushes.
+    flushes: usize,
+    /// For the handle: the replica has failed, and its storage has not answered everything yet.
+    unanswered: Arc<AtomicBool>,
+}
+
+impl Locals {
+    pub fn new(unanswered: Arc<AtomicBool>) -> Self {
+        Self { slots: Slots::default(), flushes: 0, unanswered }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    pub fn have_flush(&self) -> bool {
+        self.flushes > 0
+    }
+
+    pub fn get(&self, slot: u32) -> Option<(OpId, Stage)> {
+        self.slots.get(slot).map(|local| (local.op, local.stage))
+    }
+}
+
 /// One operation under way.
-pub struct Local {
-    pub op: OpId,
-    pub stage: Stage,
+struct Local {
+    op: OpId,
+    stage: Stage,
     /// Bytes that are read or written already.
     done: usize,
     /// For hashes and zeroes, which need no buffer of the operation's. The kernel still writes to that of a read that was put aside.
@@ -87,7 +116,7 @@ impl Thread {
         let stage = match io {
             LocalIo::Read { extent } => {
                 let buffer = self.pool.take(length(extent.length));
-                self.op_entry(op).data = Some(buffer);
+                self.ops.read_into(op, buffer);
                 Stage::Read { offset: extent.offset }
             }
             LocalIo::Hash { extent, from } => {
@@ -101,15 +130,15 @@ impl Thread {
             LocalIo::Write(write) => self.first_stage(write),
             LocalIo::Flush => Stage::Sync,
         };
-        self.op_entry(op).busy = true;
-        let slot = self.locals.insert(Local { op, stage, done: 0, scratch, aside: false });
+        self.ops.give_to_kernel(op);
+        let slot = self.locals.slots.insert(Local { op, stage, done: 0, scratch, aside: false });
         if let Stage::Parked { .. } = stage {
             self.park(slot);
             return Ok(());
         }
         if let Stage::Write { offset, durability: Durability::AtFlush } = stage
             && !self.shortage.is_on()
-            && let Some(data) = self.ops.get(&op).and_then(|op| op.data.as_ref())
+            && let Some(data) = self.ops.data(op)
             && !self.is_storage_busy()
             && self.inline.takes(offset, data)
         {
@@ -119,8 +148,23 @@ impl Thread {
         self.submit_local(slot)
     }
 
+    /// Begins a write that was parked.
+    pub fn submit_parked(&mut self, slot: u32, stage: Stage) -> io::Result<()> {
+        if let Some(local) = self.locals.slots.get_mut(slot) {
+            local.stage = stage;
+        }
+        self.submit_local(slot)
+    }
+
+    /// Drops a write that the kernel does not have.
+    pub fn forget_local(&mut self, slot: u32) {
+        if let Some(local) = self.locals.slots.remove(slot) {
+            self.ops.withdraw(local.op, &mut self.pool);
+        }
+    }
+
     pub fn submit_local(&mut self, slot: u32) -> io::Result<()> {
-        let Some(local) = self.locals.get_mut(slot) else { return Ok(()) };
+        let Some(local) = self.locals.slots.get_mut(slot) else { return Ok(()) };
         let file = self.store.replica();
         let tag = Tag::Local(slot);
         let done = u64::try_from(local.done).expect("at most a request");
@@ -128,7 +172,7 @@ impl Thread {
             // The disk's thread begins this write when it next checks the waiting writes.
             Stage::Parked { .. } => Ok(()),
             Stage::Sync => {
-                self.flushes += 1;
+                self.locals.flushes += 1;
                 self.ring.sync(file, tag)
             }
             Stage::Allocate { write } => {
@@ -149,12 +193,11 @@ impl Thread {
                 self.ring.write(file, &buffer.data()[..part], write.extent.offset + done, tag)
             }
             Stage::Read { offset } => {
-                let buffer =
-                    self.ops.get_mut(&local.op).and_then(|op| op.data.as_mut()).expect("kept while it is read");
+                let buffer = self.ops.data_mut(local.op).expect("kept while it is read");
                 self.ring.read(file, &mut buffer.data_mut()[local.done..], offset + done, tag)
             }
             Stage::Write { offset, .. } => {
-                let buffer = self.ops.get(&local.op).and_then(|op| op.data.as_ref()).expect("kept while it is written");
+                let buffer = self.ops.data(local.op).expect("kept while it is written");
                 self.ring.write(file, &buffer.data()[local.done..], offset + done, tag)
             }
             Stage::Unsaved { write } => match self.store.save_before_write(write.extent) {
@@ -168,8 +211,8 @@ impl Thread {
     }
 
     pub fn local_completed(&mut self, slot: u32, result: io::Result<u32>) -> io::Result<()> {
-        if self.locals.get_mut(slot).is_some_and(|local| local.aside) {
-            self.locals.remove(slot);
+        if self.locals.slots.get_mut(slot).is_some_and(|local| local.aside) {
+            self.locals.slots.remove(slot);
             return Ok(());
         }
         let count = match result {
@@ -179,7 +222,7 @@ impl Thread {
             }
             Err(error) => return self.local_failed(slot, &error),
         };
-        let Some(local) = self.locals.get_mut(slot) else { return Ok(()) };
+        let Some(local) = self.locals.slots.get_mut(slot) else { return Ok(()) };
         let op = local.op;
         let total = match local.stage {
             Stage::Sync => return self.local_ended(slot, true),
@@ -191,10 +234,10 @@ impl Thread {
             Stage::Hash { .. } => local.scratch.as_ref().map_or(0, IoBuffer::len),
             Stage::Zeroes { write } => length(write.extent.length),
             Stage::Read { .. } | Stage::Write { .. } | Stage::Parked { .. } | Stage::Unsaved { .. } => {
-                self.ops.get(&op).and_then(|op| op.data.as_ref()).map_or(0, IoBuffer::len)
+                self.ops.data(op).map_or(0, IoBuffer::len)
             }
         };
-        let Some(local) = self.locals.get_mut(slot) else { return Ok(()) };
+        let Some(local) = self.locals.slots.get_mut(slot) else { return Ok(()) };
         local.done += count;
         if local.done < total && count > 0 {
             return self.submit_local(slot);
@@ -211,7 +254,7 @@ impl Thread {
         if self.waits_for_room(slot, error) {
             return Ok(());
         }
-        let Some(local) = self.locals.get_mut(slot) else { return Ok(()) };
+        let Some(local) = self.locals.slots.get_mut(slot) else { return Ok(()) };
         let unsupported = matches!(error.raw_os_error(), Some(libc::EOPNOTSUPP | libc::EINVAL | libc::ENOSYS));
         match local.stage {
             // A file system or device without holes: write the zeroes.
@@ -246,16 +289,10 @@ impl Thread {
     }
 
     pub fn local_ended(&mut self, slot: u32, ok: bool) -> io::Result<()> {
-        let Some(local) = self.locals.remove(slot) else { return Ok(()) };
-        self.flushes -= usize::from(matches!(local.stage, Stage::Sync));
+        let Some(local) = self.locals.slots.remove(slot) else { return Ok(()) };
+        self.locals.flushes -= usize::from(matches!(local.stage, Stage::Sync));
         let op = local.op;
-        if let Some(entry) = self.ops.get_mut(&op) {
-            entry.busy = false;
-            // Of an operation without data and without a guest, such as a flush of the engine's own, nothing is needed any more.
-            if entry.over || (entry.data.is_none() && matches!(entry.origin, Origin::Engine)) {
-                self.drop_op(op);
-            }
-        }
+        self.ops.take_from_kernel(op, &mut self.pool);
         let hashes = match (local.stage, &local.scratch) {
             (Stage::Hash { .. }, Some(buffer)) => Some(ok.then(|| hashes_of(buffer))),
             _ => None,
@@ -274,12 +311,14 @@ impl Thread {
     /// The partner is asked for what this host's storage has not read in time. The kernel may still write to the old buffer.
     pub fn put_hanging_read_aside(&mut self, message: &Message) {
         let Message::Read { op, .. } = message else { return };
-        let Some(entry) = self.ops.get_mut(op).filter(|entry| entry.busy) else { return };
-        entry.busy = false;
-        let data = entry.data.take();
-        let numbers = self.locals.numbers();
-        let slot = numbers.into_iter().find(|slot| self.locals.get_mut(*slot).is_some_and(|local| local.op == *op));
-        if let Some(local) = slot.and_then(|slot| self.locals.get_mut(slot)) {
+        if !self.ops.is_with_kernel(*op) {
+            return;
+        }
+        let data = self.ops.put_aside(*op);
+        let numbers = self.locals.slots.numbers();
+        let slot =
+            numbers.into_iter().find(|slot| self.locals.slots.get_mut(*slot).is_some_and(|local| local.op == *op));
+        if let Some(local) = slot.and_then(|slot| self.locals.slots.get_mut(slot)) {
             (local.scratch, local.aside) = (data, true);
         }
     }
@@ -293,18 +332,18 @@ impl Thread {
 
     /// Tells the handle whether the storage of a failed replica still has to answer.
     pub fn tell_of_unanswered(&self) {
-        let under_way = !self.locals.is_empty() || self.metadata.are_under_way();
-        self.unanswered.store(under_way && self.engine.local().is_failed(), Ordering::Relaxed);
+        let under_way = !self.locals.slots.is_empty() || self.metadata.are_under_way();
+        self.locals.unanswered.store(under_way && self.engine.local().is_failed(), Ordering::Relaxed);
     }
 
     /// Where this host's replica is being written.
     pub fn writes_under_way(&mut self) -> Vec<Extent> {
         let mut extents = Vec::new();
-        for slot in self.locals.numbers() {
-            let Some(local) = self.locals.get_mut(slot) else { continue };
+        for slot in self.locals.slots.numbers() {
+            let Some(local) = self.locals.slots.get_mut(slot) else { continue };
             match local.stage {
                 Stage::Write { offset, .. } => {
-                    let data = self.ops.get(&local.op).and_then(|op| op.data.as_ref()).map_or(0, IoBuffer::len);
+                    let data = self.ops.data(local.op).map_or(0, IoBuffer::len);
                     extents.push(Extent { offset, length: u32::try_from(data).expect("at most a request") });
                 }
                 Stage::Allocate { write }

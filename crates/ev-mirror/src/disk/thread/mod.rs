@@ -16,6 +16,7 @@ mod inline;
 mod local;
 mod lookout;
 mod metadata;
+mod ops;
 mod partner;
 mod pauses;
 mod rest;
@@ -28,7 +29,7 @@ mod telling;
 mod tick;
 mod trim;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::net::UnixListener;
@@ -37,7 +38,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use ev_engines::mirror::{Action, Coordinator, Input, Message, OpId, Replica, ReplicaInput, Settings};
+use ev_engines::mirror::{Action, Coordinator, Input, Message, Replica, ReplicaInput, Settings};
 use ev_types::ids::Generation;
 use ev_types::report::{Comparison, DiskReport};
 use ev_wire::lease::boot_time;
@@ -49,9 +50,10 @@ use self::engine::{Engine, Told, record};
 use self::epochs::Marking;
 use self::growth::Growth;
 use self::inline::Inline;
-use self::local::Local;
+use self::local::Locals;
 use self::lookout::Lookout;
 use self::metadata::MetadataWrites;
+use self::ops::{Ops, Origin};
 use self::partner::Link;
 use self::pauses::Pausing;
 use self::rest::Rest;
@@ -64,7 +66,7 @@ use super::instance;
 use super::spec::{DiskEvent, DiskRole, DiskSpec, OpenError};
 use super::staged::StagedShare;
 use crate::barriers::BarrierShare;
-use crate::buffer::{BufferPool, IoBuffer};
+use crate::buffer::BufferPool;
 use crate::gate::Gate;
 use crate::replaced::ReplacedBlocks;
 
@@ -72,30 +74,6 @@ use crate::replaced::ReplacedBlocks;
 const TICK: Duration = Duration::from_millis(50);
 /// While something waits for the gate, or for the AM to take events, it is looked at this often.
 const GATE_LOOK: Duration = Duration::from_millis(5);
-
-/// An operation of a guest, of the engine, or of the partner.
-struct Op {
-    data: Option<IoBuffer>,
-    origin: Origin,
-    /// The kernel works on its data.
-    busy: bool,
-    /// Nobody waits for it any more; it goes when it is not busy.
-    over: bool,
-}
-
-enum Origin {
-    Guest {
-        client: u32,
-        reply: Reply,
-        bytes: u32,
-    },
-    Control(SyncSender<bool>),
-    /// The AM wants to know when it is done, and nothing else.
-    Sync(SyncSender<bool>),
-    /// A flush that later writes wait for. The guest has its answer already, or has not asked for it.
-    Barrier,
-    Engine,
-}
 
 /// The thread's state.
 pub struct Thread {
@@ -109,7 +87,6 @@ pub struct Thread {
     staged: StagedShare,
     /// Written ahead of the partner since the last mark.
     epoch_bytes: u64,
-    unanswered: Arc<AtomicBool>,
     ring: Ring,
     pool: BufferPool,
     store: Store,
@@ -120,13 +97,10 @@ pub struct Thread {
     role: Option<(Generation, DiskRole)>,
     role_set: bool,
     actions: Vec<Action>,
-    ops: HashMap<OpId, Op>,
-    next_op: u64,
-    locals: Slots<Local>,
+    ops: Ops,
+    locals: Locals,
     inline: Inline,
     shortage: Shortage,
-    /// Flushes of the replica under way.
-    flushes: usize,
     lookout: Lookout,
     metadata: MetadataWrites,
     listener: Option<UnixListener>,
@@ -202,7 +176,6 @@ impl Thread {
             commands: shared.commands,
             wake: shared.wake,
             bytes_ahead: shared.bytes_ahead,
-            unanswered: shared.unanswered,
             ring: Ring::new().map_err(OpenError::Ring)?,
             pool: BufferPool::default(),
             store,
@@ -211,11 +184,9 @@ impl Thread {
             role: None,
             role_set: true,
             actions: Vec::new(),
-            ops: HashMap::new(),
-            next_op: 0,
-            locals: Slots::default(),
+            ops: Ops::default(),
+            locals: Locals::new(shared.unanswered),
             inline,
-            flushes: 0,
             shortage: Shortage::default(),
             lookout: Lookout::default(),
             metadata: MetadataWrites::default(),
@@ -493,21 +464,8 @@ impl Thread {
 
     /// What was under way in an old role is nobody's any more. Its clients are gone, or have asked for nothing that is not answered.
     fn abandon_ops(&mut self) {
-        for op in self.ops.keys().copied().collect::<Vec<_>>() {
+        for op in self.ops.numbers() {
             self.conclude(op, Verdict::Failed);
-        }
-    }
-
-    fn op_entry(&mut self, op: OpId) -> &mut Op {
-        self.ops.entry(op).or_insert_with(|| Op { data: None, origin: Origin::Engine, busy: false, over: false })
-    }
-
-    fn drop_op(&mut self, op: OpId) {
-        let Some(entry) = self.ops.get_mut(&op) else { return };
-        if entry.busy {
-            entry.over = true;
-        } else if let Some(buffer) = self.ops.remove(&op).and_then(|entry| entry.data) {
-            self.pool.give(buffer);
         }
     }
 
@@ -550,11 +508,11 @@ impl Thread {
             Action::Superblock(info) => self.store_superblock(info)?,
             Action::Acknowledge(proof) => self.conclude(proof.op(), Verdict::Done),
             Action::Answer { op, .. } => {
-                let data = self.ops.get_mut(&op).and_then(|entry| entry.data.take());
+                let data = self.ops.take_data(op);
                 self.conclude(op, data.map_or(Verdict::Failed, Verdict::Data));
             }
             Action::Fail { op } => self.conclude(op, Verdict::Failed),
-            Action::Forget { op } => self.drop_op(op),
+            Action::Forget { op } => self.ops.forget(op, &mut self.pool),
             Action::CloseLink(reason) => {
                 tracing::info!(disk = %self.spec.disk, %reason, "the link to the partner is closed");
                 self.drop_link();
@@ -567,7 +525,7 @@ impl Thread {
             Action::Held(outcome) => self.held(outcome),
             Action::SnapshotMarked(outcome) => self.snapshot_marked(outcome),
             Action::Snapshot(mark) => self.begin_snapshot(mark),
-            Action::Stage { op, staged } => self.stage(op, staged),
+            Action::Stage { op, staged } => self.ops.stage(op, staged),
             Action::AheadStuck { session } => {
                 self.event_kept(DiskEvent::AheadStuck { disk: self.spec.disk, session });
             }

@@ -145,8 +145,7 @@ impl Thread {
         self.old_links.push(link);
         self.tell(Told::LinkDown);
         if let Engine::Replica(_) = self.engine {
-            // What was not begun comes again with the next link, but for what is staged.
-            self.ops.retain(|number, op| op.busy || number.is_staged() || number.is_beside());
+            self.ops.forget_those_of_link();
         }
         true
     }
@@ -297,19 +296,11 @@ impl Thread {
             return self.greeted(*hello);
         }
         if let (Some(op), Some(buffer)) = (data_op(&message), data) {
-            self.keep_data(op, buffer);
+            self.ops.receive(op, buffer);
         }
         let before = self.actions.len();
         self.tell(Told::Received(message));
         self.keep_staged(before);
-    }
-
-    /// Data that came with a message is the operation's, unless the kernel works on the operation's own.
-    fn keep_data(&mut self, op: OpId, buffer: IoBuffer) {
-        let entry = self.op_entry(op);
-        if !entry.busy {
-            entry.data = Some(buffer);
-        }
     }
 
     fn greeted(&mut self, hello: Hello) {
@@ -329,7 +320,7 @@ impl Thread {
     /// Queues a message of the engine.
     pub fn send(&mut self, message: &Message) {
         self.count_ahead(message);
-        let data = data_op(message).and_then(|op| self.ops.get(&op)).and_then(|op| op.data.as_ref());
+        let data = data_op(message).and_then(|op| self.ops.data(op));
         if let Some(link) = &mut self.link {
             link.session.send(message, data.map_or(&[], IoBuffer::data));
             link.spoken = Instant::now();

@@ -5,9 +5,10 @@ use std::sync::mpsc::SyncSender;
 use ev_engines::mirror::pause::{PauseAction, Pauses};
 use ev_engines::mirror::{Input, OpId};
 
+use super::Thread;
 use super::clients::Verdict;
 use super::engine::Engine;
-use super::{Op, Origin, Thread};
+use super::ops::Origin;
 use crate::barriers::BarrierShare;
 use crate::disk::pauses::{PauseStep, WhenDurable, Withheld};
 
@@ -78,7 +79,7 @@ impl Thread {
                 PauseAction::AnswerEarly(op) => self.answer_early(op),
                 PauseAction::Skip(op) => {
                     self.answer_early(op);
-                    self.drop_op(op);
+                    self.ops.forget(op, &mut self.pool);
                 }
             }
         }
@@ -86,17 +87,14 @@ impl Thread {
     }
 
     fn answer_early(&mut self, op: OpId) {
-        let Some(entry) = self.ops.get_mut(&op) else { return };
-        if let Origin::Guest { client, reply, bytes } = std::mem::replace(&mut entry.origin, Origin::Barrier) {
+        if let Some(Origin::Guest { client, reply, bytes }) = self.ops.replace_origin(op, Origin::Barrier) {
             self.answer_guest(client, reply, bytes, Verdict::Done);
         }
     }
 
     /// Flushes the disk before any later write.
     pub fn flush_as_barrier(&mut self) {
-        self.next_op += 1;
-        let op = OpId(self.next_op);
-        self.ops.insert(op, Op { data: None, origin: Origin::Barrier, busy: false, over: false });
+        let op = self.ops.add(0, Origin::Barrier, None);
         self.in_order(|order, out| order.barrier(op, out));
     }
 

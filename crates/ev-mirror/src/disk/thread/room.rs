@@ -97,8 +97,8 @@ impl Thread {
     /// Whether the operation that failed waits for room now.
     pub fn waits_for_room(&mut self, slot: u32, error: &io::Error) -> bool {
         let was_tried = self.shortage.tried.take_if(|tried| *tried == slot).is_some();
-        let Some(local) = self.locals.get_mut(slot) else { return false };
-        let writes = match local.stage {
+        let Some((_, stage)) = self.locals.get(slot) else { return false };
+        let writes = match stage {
             Stage::Write { .. } | Stage::Unsaved { .. } | Stage::Allocate { .. } | Stage::Zeroes { .. } => true,
             Stage::Read { .. } | Stage::Hash { .. } | Stage::Parked { .. } | Stage::Sync => false,
         };
@@ -182,7 +182,7 @@ impl Thread {
     /// a killed process had begun. What was decided at Level 3 still has to be written.
     pub fn abandon_waiting(&mut self) {
         for slot in std::mem::take(&mut self.shortage.waiting) {
-            let Some(op) = self.locals.get_mut(slot).map(|local| local.op) else { continue };
+            let Some((op, _)) = self.locals.get(slot) else { continue };
             if op.is_staged() && !self.ending {
                 self.shortage.waiting.push_back(slot);
                 continue;
@@ -197,15 +197,6 @@ impl Thread {
             Engine::Idle(_) => {}
             Engine::Coordinator(coordinator) => coordinator.abandon(op),
             Engine::Replica(replica) => replica.step(ReplicaInput::Abandoned { op }, &mut self.actions),
-        }
-    }
-
-    fn forget_local(&mut self, slot: u32) {
-        let Some(local) = self.locals.remove(slot) else { return };
-        let Some(entry) = self.ops.get_mut(&local.op) else { return };
-        entry.busy = false;
-        if entry.over {
-            self.drop_op(local.op);
         }
     }
 }

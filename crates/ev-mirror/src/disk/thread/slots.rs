@@ -24,6 +24,10 @@ impl<T> Slots<T> {
         number
     }
 
+    pub fn get(&self, number: u32) -> Option<&T> {
+        self.entries.get(index(number)).and_then(Option::as_ref)
+    }
+
     pub fn get_mut(&mut self, number: u32) -> Option<&mut T> {
         self.entries.get_mut(index(number)).and_then(Option::as_mut)
     }

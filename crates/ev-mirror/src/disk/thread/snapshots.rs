@@ -171,16 +171,13 @@ impl Thread {
     /// Begins the writes that have waited for long enough.
     pub fn begin_parked(&mut self) -> io::Result<()> {
         for (slot, since) in std::mem::take(&mut self.snapshots.parked) {
-            let Some(Stage::Parked { write }) = self.locals.get_mut(slot).map(|local| local.stage) else { continue };
+            let Some((_, Stage::Parked { write })) = self.locals.get(slot) else { continue };
             if !self.snapshots.may_write(write.extent) {
                 self.snapshots.parked.push((slot, since));
                 continue;
             }
             let stage = self.next_stage(write);
-            if let Some(local) = self.locals.get_mut(slot) {
-                local.stage = stage;
-            }
-            self.submit_local(slot)?;
+            self.submit_parked(slot, stage)?;
         }
         Ok(())
     }
