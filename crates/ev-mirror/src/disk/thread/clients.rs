@@ -1,5 +1,6 @@
 //! The NBD clients of a disk: QEMU, or any other.
 
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -10,6 +11,7 @@ use super::Thread;
 use super::engine::Engine;
 use super::ops::Origin;
 use super::ring::{self, Tag};
+use super::slots::Slots;
 use crate::buffer::{IoBuffer, SendQueue};
 use crate::disk::spec::{DiskSpec, OpenError};
 use crate::nbd::{Allocation, AllocationExtent, Connection, DoneReply, Export, NbdError, ReadReply, Request, Zeroing};
@@ -23,8 +25,51 @@ const CLIENTS_MAX: usize = 32;
 /// With Linux's usual 208 KiB, both sides would wake each other five times for the reply to a read of 1 MiB.
 const SEND_BYTES: usize = 2 << 20;
 
+/// All clients, and their requests.
+#[derive(Default)]
+pub struct Clients {
+    listener: Option<UnixListener>,
+    /// Whether clients are taken.
+    serving: bool,
+    accepting: bool,
+    slots: Slots<Client>,
+    requests: usize,
+    request_bytes: u64,
+    /// Answers that wait for the gate, in order.
+    held: VecDeque<(u32, Reply, Verdict)>,
+    read_bytes: u64,
+    write_bytes: u64,
+}
+
+impl Clients {
+    pub fn listen(spec: &DiskSpec) -> Result<Self, OpenError> {
+        Ok(Self { listener: listen(spec)?, ..Self::default() })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// How many are under way.
+    pub fn requests(&self) -> usize {
+        self.requests
+    }
+
+    pub fn have_held_answers(&self) -> bool {
+        !self.held.is_empty()
+    }
+
+    pub fn read_bytes(&self) -> u64 {
+        self.read_bytes
+    }
+
+    pub fn write_bytes(&self) -> u64 {
+        self.write_bytes
+    }
+}
+
 /// One client.
-pub struct Client {
+struct Client {
     socket: UnixStream,
     connection: Connection,
     out: SendQueue,
@@ -50,7 +95,7 @@ pub enum Verdict {
 }
 
 /// The disk's NBD socket. It is there as soon as the disk is open, so that the AM can give it to QEMU's user.
-pub fn listen(spec: &DiskSpec) -> Result<Option<UnixListener>, OpenError> {
+fn listen(spec: &DiskSpec) -> Result<Option<UnixListener>, OpenError> {
     let Some(path) = &spec.nbd_socket else { return Ok(None) };
     let _absent_is_fine = std::fs::remove_file(path);
     let bound = UnixListener::bind(path).and_then(|listener| {
@@ -63,38 +108,43 @@ pub fn listen(spec: &DiskSpec) -> Result<Option<UnixListener>, OpenError> {
 impl Thread {
     /// Takes NBD clients while this host has a role for the disk. Others wait in the socket's queue until it has.
     pub fn serve(&mut self, serve: bool) {
-        self.serving = serve;
+        self.clients.serving = serve;
         if !serve {
-            for number in self.clients.numbers() {
-                self.turn_out(number);
-            }
+            self.turn_out_all();
+        }
+    }
+
+    /// QEMU connects again, and asks again for what was not answered.
+    pub fn turn_out_all(&mut self) {
+        for number in self.clients.slots.numbers() {
+            self.turn_out(number);
         }
     }
 
     /// Ends the poll that is under way on the socket.
     pub fn stop_listening(&mut self) {
         self.serve(false);
-        if let Some(listener) = self.listener.take() {
+        if let Some(listener) = self.clients.listener.take() {
             let _ = rustix::net::shutdown(&listener, rustix::net::Shutdown::Both);
         }
     }
 
     pub fn pump_listener(&mut self) -> io::Result<()> {
-        let Some(listener) = &self.listener else { return Ok(()) };
-        if self.serving && !self.accepting {
-            self.accepting = true;
+        let Some(listener) = &self.clients.listener else { return Ok(()) };
+        if self.clients.serving && !self.clients.accepting {
+            self.clients.accepting = true;
             self.ring.poll(listener.as_raw_fd(), Tag::Accept)?;
         }
         Ok(())
     }
 
     pub fn accept(&mut self) {
-        self.accepting = false;
-        if !self.serving {
+        self.clients.accepting = false;
+        if !self.clients.serving {
             return;
         }
-        while let Some(Ok((socket, _))) = self.listener.as_ref().map(UnixListener::accept) {
-            if self.clients.numbers().len() >= CLIENTS_MAX {
+        while let Some(Ok((socket, _))) = self.clients.listener.as_ref().map(UnixListener::accept) {
+            if self.clients.slots.numbers().len() >= CLIENTS_MAX {
                 tracing::warn!(disk = %self.spec.disk, "too many NBD clients; one was turned away");
                 continue;
             }
@@ -103,7 +153,7 @@ impl Thread {
             let mut out = SendQueue::default();
             let export = Export { name: self.export_name(), size_bytes: self.spec.size_bytes };
             let connection = Connection::new(export, &mut out);
-            self.clients.insert(Client {
+            self.clients.slots.insert(Client {
                 socket,
                 connection,
                 out,
@@ -121,11 +171,11 @@ impl Thread {
 
     /// Takes requests, sends replies, and lets go of clients that are done.
     pub fn pump_clients(&mut self) -> io::Result<()> {
-        for number in self.clients.numbers() {
+        for number in self.clients.slots.numbers() {
             self.take_requests(number);
             self.send_replies(number)?;
             let room = self.has_room();
-            let Some(client) = self.clients.get_mut(number) else { continue };
+            let Some(client) = self.clients.slots.get_mut(number) else { continue };
             if !client.receiving && !client.leaving && room {
                 client.receiving = true;
                 let socket = client.socket.as_raw_fd();
@@ -134,7 +184,7 @@ impl Thread {
             // At the end nothing is waited for that may never be answered; the client asks the next process again.
             let answered = client.requests == 0 || self.ending;
             if client.leaving && !client.receiving && !client.sending && answered {
-                self.clients.remove(number);
+                self.clients.slots.remove(number);
             }
         }
         Ok(())
@@ -142,7 +192,7 @@ impl Thread {
 
     /// Sends at once what the socket takes, and the rest by the ring.
     fn send_replies(&mut self, number: u32) -> io::Result<()> {
-        while let Some(client) = self.clients.get_mut(number)
+        while let Some(client) = self.clients.slots.get_mut(number)
             && !client.sending
             && !client.out.is_empty()
         {
@@ -163,14 +213,14 @@ impl Thread {
     }
 
     fn turn_out(&mut self, number: u32) {
-        if let Some(client) = self.clients.get_mut(number) {
+        if let Some(client) = self.clients.slots.get_mut(number) {
             client.leaving = true;
             let _ = client.socket.shutdown(std::net::Shutdown::Both);
         }
     }
 
     pub fn client_received(&mut self, number: u32, result: io::Result<u32>) {
-        let Some(client) = self.clients.get_mut(number) else { return };
+        let Some(client) = self.clients.slots.get_mut(number) else { return };
         client.receiving = false;
         match result {
             Ok(count) if count > 0 => client.connection.received(usize::try_from(count).expect("usize holds 32 bits")),
@@ -179,7 +229,7 @@ impl Thread {
     }
 
     pub fn client_sent(&mut self, number: u32, result: io::Result<u32>) {
-        let Some(client) = self.clients.get_mut(number) else { return };
+        let Some(client) = self.clients.slots.get_mut(number) else { return };
         client.sending = false;
         match result {
             Ok(count) => client.out.sent(usize::try_from(count).expect("usize holds 32 bits"), &mut self.pool),
@@ -192,7 +242,7 @@ impl Thread {
 
     /// Whether another request may be taken.
     fn has_room(&self) -> bool {
-        let limits = self.requests < REQUESTS_MAX && self.request_bytes < REQUEST_BYTES_MAX;
+        let limits = self.clients.requests < REQUESTS_MAX && self.clients.request_bytes < REQUEST_BYTES_MAX;
         // What comes while the role changes is for the new one.
         limits && self.role_set && !self.is_too_far_ahead() && !self.earlier_writes_wait()
     }
@@ -200,13 +250,13 @@ impl Thread {
     /// Whether a client that is gone has left writes under way, perhaps because storage is slow or full. They would change what the next guest has
     /// read, so it is served after them.
     fn earlier_writes_wait(&self) -> bool {
-        self.clients.values().any(|client| client.leaving && client.requests > 0)
+        self.clients.slots.values().any(|client| client.leaving && client.requests > 0)
     }
 
     /// Takes what has come from a client, as long as there is room for more.
     fn take_requests(&mut self, number: u32) {
         while self.has_room() {
-            let Some(client) = self.clients.get_mut(number) else { return };
+            let Some(client) = self.clients.slots.get_mut(number) else { return };
             if client.receiving || client.leaving {
                 return;
             }
@@ -250,7 +300,7 @@ impl Thread {
             }
             Request::BlockStatus { extent, reply } => {
                 let extents = self.allocation(extent);
-                if let Some(client) = self.clients.get_mut(client) {
+                if let Some(client) = self.clients.slots.get_mut(client) {
                     reply.extents(extents, &mut client.out);
                 }
             }
@@ -259,18 +309,18 @@ impl Thread {
     }
 
     pub(super) fn guest_write(&mut self, op: OpId, extent: Extent, kind: WriteKind, durability: Durability) {
-        self.write_bytes += u64::from(extent.length);
+        self.clients.write_bytes += u64::from(extent.length);
         self.in_order(|order, _| order.write(op, Write { extent, kind, durability }));
     }
 
     fn guest_op(&mut self, client: u32, reply: Reply, data: Option<IoBuffer>, bytes: u32) -> OpId {
-        if let Some(client) = self.clients.get_mut(client) {
+        if let Some(client) = self.clients.slots.get_mut(client) {
             client.requests += 1;
         }
-        self.requests += 1;
-        self.request_bytes += u64::from(bytes);
+        self.clients.requests += 1;
+        self.clients.request_bytes += u64::from(bytes);
         if matches!(reply, Reply::Read(_)) {
-            self.read_bytes += u64::from(bytes);
+            self.clients.read_bytes += u64::from(bytes);
         }
         // On a replica the coordinator's numbers count.
         let first = if matches!(self.engine, Engine::Replica(_)) { OpId::BESIDE } else { 0 };
@@ -354,26 +404,26 @@ impl Thread {
 
     /// Answers a request of the guest as soon as the guest may hear of it.
     pub(super) fn answer_guest(&mut self, client: u32, reply: Reply, bytes: u32, verdict: Verdict) {
-        self.requests -= 1;
-        self.request_bytes -= u64::from(bytes);
-        if self.held.is_empty() && self.lets_out() {
+        self.clients.requests -= 1;
+        self.clients.request_bytes -= u64::from(bytes);
+        if self.clients.held.is_empty() && self.lets_out() {
             self.answer(client, reply, verdict);
         } else {
-            self.held.push_back((client, reply, verdict));
+            self.clients.held.push_back((client, reply, verdict));
         }
     }
 
     /// Lets out what waited for the gate.
     pub fn release_held(&mut self) {
-        while !self.held.is_empty() && self.lets_out() {
-            if let Some((client, reply, verdict)) = self.held.pop_front() {
+        while !self.clients.held.is_empty() && self.lets_out() {
+            if let Some((client, reply, verdict)) = self.clients.held.pop_front() {
                 self.answer(client, reply, verdict);
             }
         }
     }
 
     fn answer(&mut self, number: u32, reply: Reply, verdict: Verdict) {
-        let Some(client) = self.clients.get_mut(number) else { return };
+        let Some(client) = self.clients.slots.get_mut(number) else { return };
         client.requests -= 1;
         let out = &mut client.out;
         match (reply, verdict) {

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
-use std::time::Instant;
 
 use ev_engines::checkpoint::{Epoch, Session};
 use ev_engines::mirror::{Action, Health, Input, LocalIo, MarkRefusal, Message, OpId, ReplicaInput, Write, WriteKind};
@@ -31,7 +30,7 @@ pub struct Marking {
 
 impl Thread {
     pub fn mark_epoch(&mut self, session: Session, epoch: Epoch, marked: SyncSender<Result<(), MarkError>>) {
-        let version = self.link.as_ref().and_then(|link| link.session.version());
+        let version = self.links.version();
         let refusal = match &self.engine {
             Engine::Coordinator(_) if !self.role_set => Some(MarkError::NotInStep),
             Engine::Coordinator(_) if version.is_some_and(|version| version < LinkVersion::EPOCHS) => {
@@ -52,7 +51,7 @@ impl Thread {
     pub fn marked(&mut self, outcome: Result<(), MarkRefusal>) {
         let Some(Marking { epoch, marked }) = self.marking.pop_front() else { return };
         let outcome = match outcome {
-            Ok(()) if self.link.is_none() => Err(MarkError::NotInStep),
+            Ok(()) if !self.links.is_connected() => Err(MarkError::NotInStep),
             Ok(()) => Ok(()),
             Err(MarkRefusal::NotInStep) => Err(MarkError::NotInStep),
             Err(MarkRefusal::Copying) => Err(MarkError::Copying),
@@ -68,7 +67,7 @@ impl Thread {
     }
 
     pub fn catch_up(&mut self, answer: SyncSender<Result<(), MarkError>>) {
-        let version = self.link.as_ref().and_then(|link| link.session.version());
+        let version = self.links.version();
         self.catching_up = Some(answer);
         if matches!(self.engine, Engine::Coordinator(_)) && self.role_set && version >= Some(LinkVersion::CATCH_UP) {
             self.coordinate(Input::CatchUp);
@@ -107,19 +106,10 @@ impl Thread {
 
     /// Whether the guest has to wait, because the partner is too slow for what it writes ahead or could not hold more of this epoch.
     pub fn is_too_far_ahead(&self) -> bool {
-        let Some(link) = self.link.as_ref().filter(|_| self.is_ahead()) else { return false };
+        let Some(queued_bytes) = self.links.queued_bytes().filter(|_| self.is_ahead()) else { return false };
         // A pause waits for all requests, so they must be taken then.
         let is_epoch_full = self.epoch_bytes + self.staged.elsewhere() >= EPOCH_BYTES_MAX && self.pausing.is_running();
-        is_epoch_full || link.session.queued_bytes() > AHEAD_QUEUE_BYTES_MAX
-    }
-
-    /// A partner that lives and takes nothing must not stop a guest that could go on without it.
-    pub fn give_up_stuck_link(&mut self) {
-        let (ahead, limit) = (self.is_ahead(), self.spec.partner_timeout);
-        if ahead && self.link.as_mut().is_some_and(|link| link.stuck_for() >= limit) {
-            tracing::warn!(disk = %self.spec.disk, "the partner takes nothing of what the guest writes; its link is given up");
-            self.drop_link();
-        }
+        is_epoch_full || queued_bytes > AHEAD_QUEUE_BYTES_MAX
     }
 
     /// Tells the other disks what this one holds back or has its partner hold back, and the engine what they do.
@@ -139,15 +129,6 @@ impl Thread {
     pub fn is_staging_full(&self) -> bool {
         matches!(&self.engine, Engine::Replica(replica)
             if replica.is_applying() && replica.staged_of_vm_bytes() > STAGED_PAUSE_BYTES)
-    }
-
-    /// While nothing is received because of that, silence says nothing about the partner.
-    pub fn excuse_silence(&mut self) {
-        if self.is_staging_full()
-            && let Some(link) = &mut self.link
-        {
-            link.heard = Instant::now();
-        }
     }
 
     pub fn tell_replica(&mut self, input: ReplicaInput) {

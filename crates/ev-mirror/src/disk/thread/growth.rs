@@ -134,10 +134,8 @@ impl Thread {
         self.drop_link();
         self.spec.size_bytes = size_bytes;
         self.tell(Told::Grown { size_bytes });
-        // An NBD client learns the size only when it connects. QEMU then asks again for what was not answered.
-        let serving = self.serving;
-        self.serve(false);
-        self.serve(serving);
+        // An NBD client learns the size only when it connects.
+        self.turn_out_all();
         self.growth.served_bytes.store(size_bytes, Ordering::Relaxed);
     }
 }

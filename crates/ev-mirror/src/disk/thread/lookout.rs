@@ -75,10 +75,10 @@ impl Thread {
     /// Waits until something completes, or for `timeout`.
     pub fn wait(&mut self, timeout: Duration) -> io::Result<()> {
         let serves = matches!(self.engine, Engine::Coordinator(_)) && !self.clients.is_empty();
-        if !serves || self.requests > REQUESTS_MAX || !self.held.is_empty() {
+        if !serves || self.clients.requests() > REQUESTS_MAX || self.clients.have_held_answers() {
             return self.ring.wait(timeout);
         }
-        let awaited = if self.requests == 0 { Awaited::Request } else { Awaited::Answer };
+        let awaited = if self.clients.requests() == 0 { Awaited::Request } else { Awaited::Answer };
         let began = Instant::now();
         let looks_out = self.lookout.is_worth_it(awaited, began);
         if looks_out {

@@ -32,7 +32,6 @@ mod trim;
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
-use std::os::unix::net::UnixListener;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Mutex};
@@ -45,7 +44,7 @@ use ev_wire::lease::boot_time;
 
 pub use self::command::Command;
 
-use self::clients::{Client, Reply, Verdict};
+use self::clients::{Clients, Verdict};
 use self::engine::{Engine, Told, record};
 use self::epochs::Marking;
 use self::growth::Growth;
@@ -54,12 +53,11 @@ use self::local::Locals;
 use self::lookout::Lookout;
 use self::metadata::MetadataWrites;
 use self::ops::{Ops, Origin};
-use self::partner::Link;
+use self::partner::Links;
 use self::pauses::Pausing;
 use self::rest::Rest;
 use self::ring::{Completion, Ring, Tag};
 use self::room::Shortage;
-use self::slots::Slots;
 use self::snapshots::Snapshots;
 use self::store::Store;
 use super::instance;
@@ -103,20 +101,7 @@ pub struct Thread {
     shortage: Shortage,
     lookout: Lookout,
     metadata: MetadataWrites,
-    listener: Option<UnixListener>,
-    /// Whether clients are taken.
-    serving: bool,
-    accepting: bool,
-    clients: Slots<Client>,
-    requests: usize,
-    request_bytes: u64,
-    /// Answers that wait for the gate, in order.
-    held: VecDeque<(u32, Reply, Verdict)>,
-    link: Option<Link>,
-    link_number: u32,
-    link_is_up: bool,
-    old_links: Vec<Link>,
-    asked_for_link: Option<Instant>,
+    clients: Clients,
     /// Flushes that wait for the log to be tidy as well.
     tidying: Vec<SyncSender<bool>>,
     /// Marks that the engine has not answered yet.
@@ -138,10 +123,9 @@ pub struct Thread {
     /// The last comparison that has ended.
     last_comparison: Option<Comparison>,
     replaced: ReplacedBlocks,
-    read_bytes: u64,
-    write_bytes: u64,
     ticked: Instant,
     rest: Rest,
+    links: Links,
     ending: bool,
 }
 
@@ -165,7 +149,7 @@ impl Thread {
         let (store, local) = Store::open(&spec)?;
         let growth = Growth::new(store.size_bytes(), spec.size_bytes, shared.size_bytes);
         let spec = DiskSpec { size_bytes: store.size_bytes(), ..spec };
-        let (listener, inline) = (clients::listen(&spec)?, Inline::new(store.writes_without_blocking()));
+        let (clients, inline) = (Clients::listen(&spec)?, Inline::new(store.writes_without_blocking()));
         let pausing = Pausing::new(BarrierShare::new(&shared.gate, &shared.wake));
         Ok(Self {
             staged: StagedShare::new(&shared.gate),
@@ -190,18 +174,7 @@ impl Thread {
             shortage: Shortage::default(),
             lookout: Lookout::default(),
             metadata: MetadataWrites::default(),
-            listener,
-            serving: false,
-            accepting: false,
-            clients: Slots::default(),
-            requests: 0,
-            request_bytes: 0,
-            held: VecDeque::new(),
-            link: None,
-            link_number: 0,
-            link_is_up: false,
-            old_links: Vec::new(),
-            asked_for_link: None,
+            clients,
             tidying: Vec::new(),
             marking: VecDeque::new(),
             catching_up: None,
@@ -216,10 +189,9 @@ impl Thread {
             engine_trouble: None,
             last_comparison: None,
             replaced: ReplacedBlocks::beside(&spec.beside(), spec.disk),
-            read_bytes: 0,
-            write_bytes: 0,
             ticked: Instant::now(),
             rest: Rest::new(shared.at_rest),
+            links: Links::default(),
             ending: false,
             spec,
         })
@@ -264,8 +236,7 @@ impl Thread {
 
     fn is_quiet(&self) -> bool {
         self.clients.is_empty()
-            && self.link.is_none()
-            && self.old_links.is_empty()
+            && self.links.are_gone()
             && self.locals.is_empty()
             && !self.metadata.are_under_way()
             && self.ring.in_flight() <= 2
@@ -398,9 +369,7 @@ impl Thread {
         if !stays {
             self.serve(false);
         }
-        if self.link.is_some() {
-            self.drop_link();
-        }
+        self.drop_link();
         // What the old engine has said is still done: that an epoch is applied must not get lost.
         self.perform_all()?;
         self.abandon_waiting();
@@ -452,8 +421,7 @@ impl Thread {
         }
         self.role_set = true;
         self.serve(matches!(role, DiskRole::Coordinator { .. } | DiskRole::Replica { .. }));
-        self.asked_for_link = None;
-        self.ask_for_link();
+        self.ask_for_link_at_once();
         Ok(())
     }
 

@@ -14,8 +14,9 @@ use super::Thread;
 use super::engine::{Engine, Told};
 use super::ring::{self, Tag};
 use crate::buffer::IoBuffer;
-use crate::link::codec::{LinkIdentity, Refusal};
+use crate::link::codec::{LinkIdentity, LinkVersion, Refusal};
 use crate::link::session::{Session, SessionError};
+use crate::trim::Trim;
 
 /// After this time without a word to the partner a keep-alive is sent.
 const KEEP_ALIVE: Duration = Duration::from_millis(100);
@@ -24,17 +25,57 @@ const PARTING_TIME_MAX: Duration = Duration::from_millis(700);
 /// A link that is wanted and not there is asked for this often.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
+#[derive(Default)]
+pub struct Links {
+    present: Option<Link>,
+    /// How many there were.
+    count: u32,
+    /// The partner has greeted.
+    is_up: bool,
+    /// They are over, but the kernel still works on them.
+    old: Vec<Link>,
+    asked_at: Option<Instant>,
+}
+
+impl Links {
+    pub fn is_connected(&self) -> bool {
+        self.present.is_some()
+    }
+
+    pub fn is_up(&self) -> bool {
+        self.is_up
+    }
+
+    pub fn are_gone(&self) -> bool {
+        self.present.is_none() && self.old.is_empty()
+    }
+
+    /// `None`: there is no link, or the partner has not named its version yet.
+    pub fn version(&self) -> Option<LinkVersion> {
+        self.present.as_ref()?.session.version()
+    }
+
+    pub fn partners_trim(&self) -> Option<Trim> {
+        self.present.as_ref()?.session.partners_trim()
+    }
+
+    /// `None`: there is no link.
+    pub fn queued_bytes(&self) -> Option<u64> {
+        Some(self.present.as_ref()?.session.queued_bytes())
+    }
+}
+
 /// One connection to the partner.
-pub struct Link {
+struct Link {
     number: u32,
     socket: TcpStream,
-    pub session: Session,
+    session: Session,
     peer: HostId,
     receiving: bool,
     sending: bool,
     /// It is over, except that the partner is still told why.
     parting: bool,
-    pub heard: Instant,
+    heard: Instant,
     spoken: Instant,
     /// When the partner last took something of what is queued, and how often it had by then.
     taken: (Instant, u64),
@@ -58,7 +99,7 @@ impl Link {
     }
 
     /// How long the partner has taken nothing although there is something for it.
-    pub fn stuck_for(&mut self) -> Duration {
+    fn stuck_for(&mut self) -> Duration {
         let sends = self.session.sends();
         if self.taken.1 != sends || self.session.queued_bytes() == 0 {
             self.taken = (Instant::now(), sends);
@@ -88,10 +129,10 @@ impl Thread {
             tracing::warn!(disk = %self.spec.disk, %error, "a link's socket can't be set up");
             return;
         }
-        self.link_number = self.link_number.wrapping_add(1);
+        self.links.count = self.links.count.wrapping_add(1);
         let now = Instant::now();
-        self.link = Some(Link {
-            number: self.link_number,
+        self.links.present = Some(Link {
+            number: self.links.count,
             socket: stream.socket,
             session: Session::new(tls, self.identity()).with_trim(self.store.trim),
             peer: stream.peer,
@@ -102,7 +143,7 @@ impl Thread {
             spoken: now,
             taken: (now, 0),
         });
-        self.link_is_up = false;
+        self.links.is_up = false;
         self.tell(Told::LinkUp);
         // The handshake may have read on into our first frame.
         self.take_messages();
@@ -122,14 +163,13 @@ impl Thread {
     /// Lets go of the link, if there is one, tells the engine, and asks for another one.
     pub fn drop_link(&mut self) {
         if self.let_go_of_link() {
-            self.asked_for_link = None;
-            self.ask_for_link();
+            self.ask_for_link_at_once();
         }
     }
 
     /// Like [`Thread::drop_link`], but what is queued for the partner is sent first: why it is refused.
     fn part_from_link(&mut self) {
-        if let Some(link) = &mut self.link {
+        if let Some(link) = &mut self.links.present {
             link.parting = true;
             link.spoken = Instant::now();
         }
@@ -138,11 +178,11 @@ impl Thread {
 
     /// Whether there was one.
     fn let_go_of_link(&mut self) -> bool {
-        let Some(mut link) = self.link.take() else { return false };
+        let Some(mut link) = self.links.present.take() else { return false };
         if !link.parting {
             link.shut();
         }
-        self.old_links.push(link);
+        self.links.old.push(link);
         self.tell(Told::LinkDown);
         if let Engine::Replica(_) = self.engine {
             self.ops.forget_those_of_link();
@@ -158,11 +198,16 @@ impl Thread {
         }
     }
 
+    pub fn ask_for_link_at_once(&mut self) {
+        self.links.asked_at = None;
+        self.ask_for_link();
+    }
+
     /// Tells the AM that a link is wanted, now and then.
-    pub fn ask_for_link(&mut self) {
-        let due = self.asked_for_link.is_none_or(|at| at.elapsed() >= ASK_AGAIN);
-        if self.wants_link() && self.link.is_none() && due && !self.ending {
-            self.asked_for_link = Some(Instant::now());
+    fn ask_for_link(&mut self) {
+        let due = self.links.asked_at.is_none_or(|at| at.elapsed() >= ASK_AGAIN);
+        if self.wants_link() && self.links.present.is_none() && due && !self.ending {
+            self.links.asked_at = Some(Instant::now());
             self.event(DiskEvent::LinkDown { disk: self.spec.disk });
         }
     }
@@ -173,7 +218,7 @@ impl Thread {
             self.drop_link();
         }
         let full = self.is_staging_full();
-        if let Some(link) = &mut self.link
+        if let Some(link) = &mut self.links.present
             && !link.receiving
             && !full
         {
@@ -182,13 +227,13 @@ impl Thread {
             link.receiving = true;
         }
         self.pump_parting()?;
-        self.old_links.retain(|link| !link.is_quiet());
+        self.links.old.retain(|link| !link.is_quiet());
         Ok(())
     }
 
     /// Sends at once what the socket takes, and the rest by the ring.
     fn send_to_link(&mut self) -> io::Result<Sent> {
-        while let Some(link) = &mut self.link
+        while let Some(link) = &mut self.links.present
             && !link.sending
         {
             let front = link.session.front();
@@ -209,7 +254,7 @@ impl Thread {
 
     /// Sends the last words of links that are over, for a while.
     fn pump_parting(&mut self) -> io::Result<()> {
-        for link in self.old_links.iter_mut().filter(|link| link.parting) {
+        for link in self.links.old.iter_mut().filter(|link| link.parting) {
             if link.spoken.elapsed() >= PARTING_TIME_MAX {
                 link.shut();
             } else if !link.sending {
@@ -227,8 +272,8 @@ impl Thread {
     }
 
     pub fn link_received(&mut self, number: u32, result: io::Result<u32>) {
-        let Some(link) = self.link.as_mut().filter(|link| link.number == number) else {
-            if let Some(old) = self.old_links.iter_mut().find(|link| link.number == number) {
+        let Some(link) = self.links.present.as_mut().filter(|link| link.number == number) else {
+            if let Some(old) = self.links.old.iter_mut().find(|link| link.number == number) {
                 old.receiving = false;
             }
             return;
@@ -245,8 +290,8 @@ impl Thread {
     }
 
     pub fn link_sent(&mut self, number: u32, result: io::Result<u32>) {
-        let Some(link) = self.link.as_mut().filter(|link| link.number == number) else {
-            if let Some(old) = self.old_links.iter_mut().find(|link| link.number == number) {
+        let Some(link) = self.links.present.as_mut().filter(|link| link.number == number) else {
+            if let Some(old) = self.links.old.iter_mut().find(|link| link.number == number) {
                 old.sending = false;
                 match result {
                     Ok(count) if count > 0 && old.parting => old.session.sent(length(count)),
@@ -263,7 +308,7 @@ impl Thread {
     }
 
     fn take_messages(&mut self) {
-        while let Some(link) = &mut self.link {
+        while let Some(link) = &mut self.links.present {
             match link.session.next(&mut self.pool) {
                 Ok(Some((message, data))) => self.receive(message, data),
                 Ok(None) => return,
@@ -304,14 +349,14 @@ impl Thread {
     }
 
     fn greeted(&mut self, hello: Hello) {
-        if self.link.as_ref().is_some_and(|link| link.peer != hello.host) {
+        if self.links.present.as_ref().is_some_and(|link| link.peer != hello.host) {
             self.trouble(format!("a link's certificate is not that of the host that it says it is ({})", hello.host));
             self.drop_link();
             return;
         }
         self.tell(Told::Received(Message::Hello(hello)));
-        if self.link.is_some() && !self.link_is_up {
-            self.link_is_up = true;
+        if self.links.present.is_some() && !self.links.is_up {
+            self.links.is_up = true;
             self.link_trouble = None;
             self.event(DiskEvent::LinkUp { disk: self.spec.disk });
         }
@@ -321,9 +366,27 @@ impl Thread {
     pub fn send(&mut self, message: &Message) {
         self.count_ahead(message);
         let data = data_op(message).and_then(|op| self.ops.data(op));
-        if let Some(link) = &mut self.link {
+        if let Some(link) = &mut self.links.present {
             link.session.send(message, data.map_or(&[], IoBuffer::data));
             link.spoken = Instant::now();
+        }
+    }
+
+    /// A partner that lives and takes nothing must not stop a guest that could go on without it.
+    fn give_up_stuck_link(&mut self) {
+        let (ahead, limit) = (self.is_ahead(), self.spec.partner_timeout);
+        if ahead && self.links.present.as_mut().is_some_and(|link| link.stuck_for() >= limit) {
+            tracing::warn!(disk = %self.spec.disk, "the partner takes nothing of what the guest writes; its link is given up");
+            self.drop_link();
+        }
+    }
+
+    /// While nothing is received because of that, silence says nothing about the partner.
+    fn excuse_silence(&mut self) {
+        if self.is_staging_full()
+            && let Some(link) = &mut self.links.present
+        {
+            link.heard = Instant::now();
         }
     }
 
@@ -331,7 +394,7 @@ impl Thread {
     pub fn tick_link(&mut self) {
         self.excuse_silence();
         self.give_up_stuck_link();
-        let Some(link) = &self.link else { return self.ask_for_link() };
+        let Some(link) = &self.links.present else { return self.ask_for_link() };
         if link.heard.elapsed() >= link_silence_max(self.spec.partner_timeout) {
             tracing::info!(disk = %self.spec.disk, "the link to the partner is silent; another path is tried");
             self.drop_link();

@@ -102,7 +102,7 @@ impl Thread {
     pub fn tend_pause(&mut self) {
         // Another disk's barrier may have ended.
         self.in_order(|_, _| {});
-        let is_idle = self.requests == 0 && self.pausing.withholds_answers();
+        let is_idle = self.clients.requests() == 0 && self.pausing.withholds_answers();
         if is_idle && std::mem::take(&mut self.pausing.wants_flush) && matches!(self.engine, Engine::Coordinator(_)) {
             self.flush_as_barrier();
         }
@@ -110,7 +110,8 @@ impl Thread {
             && self.pausing.order.is_idle_now()
             && let Some(ready) = self.pausing.ready.take()
         {
-            let _ = ready.try_send(if self.held.is_empty() { Withheld::Nothing } else { Withheld::Answers });
+            let _ =
+                ready.try_send(if self.clients.have_held_answers() { Withheld::Answers } else { Withheld::Nothing });
         }
         if !self.was_ahead
             && let Some(ok) = self.pausing.order.durable()

@@ -49,7 +49,7 @@ impl Thread {
             && self.locals.is_empty()
             && self.marking.is_empty()
             && self.tidying.is_empty()
-            && (self.link_is_up || !self.wants_link())
+            && (self.links.is_up() || !self.wants_link())
             && !self.shortage.is_on()
             && self.rest.stirred.elapsed() >= REST_AFTER
     }
@@ -64,7 +64,7 @@ impl Thread {
 
     /// How long the thread may sleep.
     pub fn wait_max(&self) -> Duration {
-        if !(self.held.is_empty() && self.kept_events.is_empty()) {
+        if self.clients.have_held_answers() || !self.kept_events.is_empty() {
             GATE_LOOK
         } else if self.is_at_rest() {
             rest_tick(self.spec.partner_timeout).saturating_sub(self.ticked.elapsed())

@@ -87,7 +87,7 @@ impl Thread {
             let _ = marked.try_send(Err(SnapshotError::NotNow));
             return;
         }
-        let version = self.link.as_ref().and_then(|link| link.session.version());
+        let version = self.links.version();
         // The link of an older partner would end with a message that it does not know.
         let partner = on.partner && version.is_some_and(|version| version >= LinkVersion::SNAPSHOTS);
         self.snapshots.marking.push_back(marked);

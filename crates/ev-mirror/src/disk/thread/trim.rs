@@ -19,7 +19,7 @@ impl Thread {
         let is_cheap_there = match &self.role {
             // A partner that is away or behind would get the zeroes by a copy, and would first save what they replace.
             Some((_, DiskRole::Coordinator { partner: Some(partner), good })) => {
-                let told = self.link.as_ref().and_then(|link| link.session.partners_trim());
+                let told = self.links.partners_trim();
                 told == Some(Trim::Cheap) && good.contains(partner) && good.contains(&self.spec.host)
             }
             Some(_) | None => true,
