@@ -244,7 +244,7 @@ impl Thread {
     fn has_room(&self) -> bool {
         let limits = self.clients.requests < REQUESTS_MAX && self.clients.request_bytes < REQUEST_BYTES_MAX;
         // What comes while the role changes is for the new one.
-        limits && self.role_set && !self.is_too_far_ahead() && !self.earlier_writes_wait()
+        limits && self.roles.is_set() && !self.is_too_far_ahead() && !self.earlier_writes_wait()
     }
 
     /// Whether a client that is gone has left writes under way, perhaps because storage is slow or full. They would change what the next guest has
@@ -389,7 +389,7 @@ impl Thread {
             Origin::Control(done) if matches!(verdict, Verdict::Done) => {
                 // At once: a partner that goes now has flushed, and later the log would have to name what it may lack.
                 self.coordinate(Input::Tidy);
-                self.tidying.push(done);
+                self.ticks.answer_when_tidy(done);
             }
             Origin::Control(done) => {
                 let _ = done.try_send(false);

@@ -6,10 +6,30 @@ use ev_engines::mirror::{Extent, Health, Input, OpId, Source, Verified};
 use ev_types::ids::HostId;
 use ev_types::report::Comparison;
 
-use super::super::spec::DiskRole;
+use super::super::spec::{DiskRole, DiskSpec};
 use super::Thread;
 use super::engine::{Engine, Told};
-use crate::replaced::{PutBack, PutBackError};
+use crate::replaced::{PutBack, PutBackError, ReplacedBlocks};
+
+pub struct Comparisons {
+    /// The last one that has ended.
+    last: Option<Comparison>,
+    replaced: ReplacedBlocks,
+}
+
+impl Comparisons {
+    pub fn new(spec: &DiskSpec) -> Self {
+        Self { last: None, replaced: ReplacedBlocks::beside(&spec.beside(), spec.disk) }
+    }
+
+    pub fn replaced_bytes(&self) -> u64 {
+        self.replaced.bytes()
+    }
+
+    pub fn tick(&mut self) {
+        self.replaced.look_again();
+    }
+}
 
 impl Thread {
     pub fn compare(&mut self, right: Option<HostId>, bytes_per_s: Option<u64>) {
@@ -22,7 +42,7 @@ impl Thread {
         tracing::info!(disk = %self.spec.disk, ?verified, "both replicas were compared");
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let now = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        self.last_comparison = Some(self.comparison_of(verified, Some(now)));
+        self.comparisons.last = Some(self.comparison_of(verified, Some(now)));
     }
 
     /// The one under way, or the last one.
@@ -31,14 +51,14 @@ impl Thread {
             Engine::Coordinator(coordinator) => coordinator.comparison(),
             Engine::Idle(_) | Engine::Replica(_) => None,
         };
-        under_way.map(|verified| self.comparison_of(verified, None)).or_else(|| self.last_comparison.clone())
+        under_way.map(|verified| self.comparison_of(verified, None)).or_else(|| self.comparisons.last.clone())
     }
 
     fn comparison_of(&self, verified: Verified, ended_unix_ms: Option<u64>) -> Comparison {
         let Verified { compared_bytes, different_bytes, repaired_bytes, differences, right, complete } = verified;
-        let partner = match &self.role {
-            Some((_, DiskRole::Coordinator { partner, .. })) => *partner,
-            Some((_, DiskRole::Replica { .. } | DiskRole::Idle)) | None => None,
+        let partner = match self.roles.newest() {
+            Some(DiskRole::Coordinator { partner, .. }) => *partner,
+            Some(DiskRole::Replica { .. } | DiskRole::Idle) | None => None,
         };
         let right = match right {
             Some(Source::Local) => Some(self.spec.host),
@@ -60,7 +80,7 @@ impl Thread {
     /// Saves what the replica holds where the operation's data is about to replace it. Blocks the thread; repairs are rare and small.
     pub fn keep_replaced(&mut self, op: OpId, extent: Extent) {
         let new = self.ops.data(op).expect("a repair has its data");
-        let kept = self.replaced.keep(self.store.replica_file(), extent.offset, new.data());
+        let kept = self.comparisons.replaced.keep(self.store.replica_file(), extent.offset, new.data());
         if let Err(error) = &kept {
             tracing::error!(disk = %self.spec.disk, offset = extent.offset, %error, "a block that differs is not repaired, because the old one can't be kept");
         }
@@ -78,6 +98,6 @@ impl Thread {
             return Err(PutBackError::NotNow);
         }
         let writing = self.writes_under_way();
-        self.replaced.put_back(self.store.replica_file(), &writing)
+        self.comparisons.replaced.put_back(self.store.replica_file(), &writing)
     }
 }

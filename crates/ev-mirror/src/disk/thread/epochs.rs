@@ -1,6 +1,8 @@
 //! Checkpoints (Level 3) as the thread sees them: marks on the way out, staged data, and a replica's own NBD clients.
 
-use std::sync::atomic::Ordering;
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 
 use ev_engines::checkpoint::{Epoch, Session};
@@ -10,7 +12,8 @@ use super::Thread;
 use super::clients::Verdict;
 use super::engine::Engine;
 use crate::disk::epochs::MarkError;
-use crate::disk::spec::DiskEvent;
+use crate::disk::staged::StagedShare;
+use crate::gate::Gate;
 use crate::link::codec::LinkVersion;
 
 /// With so much queued for the partner while writing ahead, no more of the guest's requests are taken until it has got some. A partner
@@ -22,8 +25,35 @@ const EPOCH_BYTES_MAX: u64 = 64 << 20;
 /// losing its standby. Below the engine's own limit by more than one window of the link and one request.
 const STAGED_PAUSE_BYTES: u64 = 192 << 20;
 
+pub struct Epochs {
+    /// For the handle: written ahead of the partner during this session.
+    bytes_ahead: Arc<AtomicU64>,
+    /// Written ahead of the partner since the last mark.
+    epoch_bytes: u64,
+    staged: StagedShare,
+    /// Marks that the engine has not answered yet.
+    marking: VecDeque<Marking>,
+    catching_up: Option<SyncSender<Result<(), MarkError>>>,
+}
+
+impl Epochs {
+    pub fn new(gate: &Arc<Gate>, bytes_ahead: Arc<AtomicU64>) -> Self {
+        Self {
+            bytes_ahead,
+            epoch_bytes: 0,
+            staged: StagedShare::new(gate),
+            marking: VecDeque::new(),
+            catching_up: None,
+        }
+    }
+
+    pub fn have_open_marks(&self) -> bool {
+        !self.marking.is_empty()
+    }
+}
+
 /// A mark on its way through the engine.
-pub struct Marking {
+struct Marking {
     epoch: Epoch,
     marked: SyncSender<Result<(), MarkError>>,
 }
@@ -32,7 +62,7 @@ impl Thread {
     pub fn mark_epoch(&mut self, session: Session, epoch: Epoch, marked: SyncSender<Result<(), MarkError>>) {
         let version = self.links.version();
         let refusal = match &self.engine {
-            Engine::Coordinator(_) if !self.role_set => Some(MarkError::NotInStep),
+            Engine::Coordinator(_) if !self.roles.is_set() => Some(MarkError::NotInStep),
             Engine::Coordinator(_) if version.is_some_and(|version| version < LinkVersion::EPOCHS) => {
                 Some(MarkError::PartnerTooOld)
             }
@@ -43,13 +73,13 @@ impl Thread {
             let _ = marked.try_send(Err(refusal));
             return;
         }
-        self.marking.push_back(Marking { epoch, marked });
+        self.epochs.marking.push_back(Marking { epoch, marked });
         self.coordinate(Input::MarkEpoch { session, epoch });
     }
 
     /// The engine has answered a mark, and it is queued on the link.
     pub fn marked(&mut self, outcome: Result<(), MarkRefusal>) {
-        let Some(Marking { epoch, marked }) = self.marking.pop_front() else { return };
+        let Some(Marking { epoch, marked }) = self.epochs.marking.pop_front() else { return };
         let outcome = match outcome {
             Ok(()) if !self.links.is_connected() => Err(MarkError::NotInStep),
             Ok(()) => Ok(()),
@@ -58,9 +88,9 @@ impl Thread {
             Err(MarkRefusal::OutOfOrder) => Err(MarkError::OutOfOrder),
         };
         if outcome.is_ok() && epoch == Epoch::FIRST {
-            self.bytes_ahead.store(0, Ordering::Relaxed);
+            self.epochs.bytes_ahead.store(0, Ordering::Relaxed);
         }
-        self.epoch_bytes = 0;
+        self.epochs.epoch_bytes = 0;
         // Before the answer: the next request of any disk must not wait for this epoch.
         self.share_staged();
         let _ = marked.try_send(outcome);
@@ -68,8 +98,11 @@ impl Thread {
 
     pub fn catch_up(&mut self, answer: SyncSender<Result<(), MarkError>>) {
         let version = self.links.version();
-        self.catching_up = Some(answer);
-        if matches!(self.engine, Engine::Coordinator(_)) && self.role_set && version >= Some(LinkVersion::CATCH_UP) {
+        self.epochs.catching_up = Some(answer);
+        if matches!(self.engine, Engine::Coordinator(_))
+            && self.roles.is_set()
+            && version >= Some(LinkVersion::CATCH_UP)
+        {
             self.coordinate(Input::CatchUp);
         } else {
             self.caught_up(false);
@@ -77,7 +110,7 @@ impl Thread {
     }
 
     pub fn caught_up(&mut self, ok: bool) {
-        if let Some(answer) = self.catching_up.take() {
+        if let Some(answer) = self.epochs.catching_up.take() {
             let _ = answer.try_send(if ok { Ok(()) } else { Err(MarkError::NotInStep) });
         }
     }
@@ -85,7 +118,7 @@ impl Thread {
     /// Marks that the engine of an old role will not answer.
     pub fn refuse_marks(&mut self) {
         self.caught_up(false);
-        for Marking { marked, .. } in self.marking.drain(..) {
+        for Marking { marked, .. } in self.epochs.marking.drain(..) {
             let _ = marked.try_send(Err(MarkError::NotInStep));
         }
     }
@@ -99,8 +132,8 @@ impl Thread {
         if let Message::Write { write: Write { kind: WriteKind::Data, extent, .. }, .. } = message
             && self.is_ahead()
         {
-            self.bytes_ahead.fetch_add(u64::from(extent.length), Ordering::Relaxed);
-            self.epoch_bytes += u64::from(extent.length);
+            self.epochs.bytes_ahead.fetch_add(u64::from(extent.length), Ordering::Relaxed);
+            self.epochs.epoch_bytes += u64::from(extent.length);
         }
     }
 
@@ -108,7 +141,8 @@ impl Thread {
     pub fn is_too_far_ahead(&self) -> bool {
         let Some(queued_bytes) = self.links.queued_bytes().filter(|_| self.is_ahead()) else { return false };
         // A pause waits for all requests, so they must be taken then.
-        let is_epoch_full = self.epoch_bytes + self.staged.elsewhere() >= EPOCH_BYTES_MAX && self.pausing.is_running();
+        let is_epoch_full =
+            self.epochs.epoch_bytes + self.epochs.staged.elsewhere() >= EPOCH_BYTES_MAX && self.pausing.is_running();
         is_epoch_full || queued_bytes > AHEAD_QUEUE_BYTES_MAX
     }
 
@@ -116,10 +150,10 @@ impl Thread {
     pub fn share_staged(&mut self) {
         let own = match &self.engine {
             Engine::Replica(replica) => replica.staged_bytes(),
-            Engine::Coordinator(_) if self.is_ahead() => self.epoch_bytes,
+            Engine::Coordinator(_) if self.is_ahead() => self.epochs.epoch_bytes,
             Engine::Idle(_) | Engine::Coordinator(_) => 0,
         };
-        let elsewhere = self.staged.set(own);
+        let elsewhere = self.epochs.staged.set(own);
         if let Engine::Replica(replica) = &mut self.engine {
             replica.set_staged_elsewhere(elsewhere);
         }
@@ -146,26 +180,6 @@ impl Thread {
             match action {
                 Action::Stage { op, staged } => self.ops.stage(op, staged),
                 other => self.actions.push(other),
-            }
-        }
-    }
-
-    /// What must not be lost: kept while the AM does not take it. At most one for each epoch that the engine holds, and each that it
-    /// applies, which the AM itself has to ask for.
-    pub fn event_kept(&mut self, event: DiskEvent) {
-        self.kept_events.push_back(event);
-        self.send_kept_events();
-    }
-
-    pub fn send_kept_events(&mut self) {
-        while let Some(event) = self.kept_events.pop_front() {
-            match self.events.try_send(event) {
-                Ok(()) => {}
-                Err(std::sync::mpsc::TrySendError::Full(event)) => {
-                    self.kept_events.push_front(event);
-                    return;
-                }
-                Err(std::sync::mpsc::TrySendError::Disconnected(_)) => return,
             }
         }
     }

@@ -49,7 +49,7 @@ impl Growth {
 impl Thread {
     /// Takes the next step. To be called in each round.
     pub fn tend_growth(&mut self) -> io::Result<()> {
-        if self.metadata.waiting.is_some() {
+        if self.metadata.are_suspended() {
             self.rest.stir();
             self.take_metadata_back()?;
         }
@@ -102,7 +102,7 @@ impl Thread {
             let _ = rustix::io::write(&*wake, &1_u64.to_ne_bytes());
         });
         started.inspect_err(|_| self.store.take_back(None))?;
-        self.metadata.waiting = Some(Vec::new());
+        self.metadata.suspend();
         Ok(Stage::Replacing { size_bytes, outcome })
     }
 
@@ -126,7 +126,7 @@ impl Thread {
             }
         }
         self.enter(grown.map(|()| Stage::Idle { until: Instant::now() }).map_err(|error| error.to_string()));
-        self.metadata.waiting.take().into_iter().flatten().try_for_each(|action| self.perform(action))
+        self.metadata.resume().into_iter().try_for_each(|action| self.perform(action))
     }
 
     fn take_size(&mut self, size_bytes: u64) {

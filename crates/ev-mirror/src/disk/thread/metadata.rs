@@ -18,7 +18,7 @@ pub struct MetadataWrites {
     pages_failed: bool,
     superblock: Option<SuperblockWrite>,
     /// While another thread replaces the file: the engine's orders that wait for it.
-    pub waiting: Option<Vec<Action>>,
+    waiting: Option<Vec<Action>>,
 }
 
 struct SuperblockWrite {
@@ -31,6 +31,20 @@ struct SuperblockWrite {
 impl MetadataWrites {
     pub fn are_under_way(&self) -> bool {
         self.pages_left > 0 || self.superblock.is_some() || self.waiting.is_some()
+    }
+
+    /// Another thread replaces the file. The engine's orders wait meanwhile.
+    pub fn suspend(&mut self) {
+        self.waiting = Some(Vec::new());
+    }
+
+    pub fn are_suspended(&self) -> bool {
+        self.waiting.is_some()
+    }
+
+    /// Returns the orders that have waited.
+    pub fn resume(&mut self) -> Vec<Action> {
+        self.waiting.take().unwrap_or_default()
     }
 }
 

@@ -21,6 +21,7 @@ mod partner;
 mod pauses;
 mod rest;
 mod ring;
+mod role;
 mod room;
 mod slots;
 mod snapshots;
@@ -29,24 +30,23 @@ mod telling;
 mod tick;
 mod trim;
 
-use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use ev_engines::mirror::{Action, Coordinator, Input, Message, Replica, ReplicaInput, Settings};
-use ev_types::ids::Generation;
-use ev_types::report::{Comparison, DiskReport};
+use ev_engines::mirror::{Action, Input, Message, ReplicaInput};
+use ev_types::report::DiskReport;
 use ev_wire::lease::boot_time;
 
 pub use self::command::Command;
 
 use self::clients::{Clients, Verdict};
-use self::engine::{Engine, Told, record};
-use self::epochs::Marking;
+use self::comparison::Comparisons;
+use self::engine::{Engine, Told};
+use self::epochs::Epochs;
 use self::growth::Growth;
 use self::inline::Inline;
 use self::local::Locals;
@@ -57,43 +57,32 @@ use self::partner::Links;
 use self::pauses::Pausing;
 use self::rest::Rest;
 use self::ring::{Completion, Ring, Tag};
+use self::role::Roles;
 use self::room::Shortage;
 use self::snapshots::Snapshots;
 use self::store::Store;
-use super::instance;
-use super::spec::{DiskEvent, DiskRole, DiskSpec, OpenError};
-use super::staged::StagedShare;
+use self::telling::Telling;
+use self::tick::Ticks;
+use super::spec::{DiskEvent, DiskSpec, OpenError};
 use crate::barriers::BarrierShare;
 use crate::buffer::BufferPool;
 use crate::gate::Gate;
-use crate::replaced::ReplacedBlocks;
 
 /// How often the engine is told that time has passed and the report is brought up to date.
 const TICK: Duration = Duration::from_millis(50);
 /// While something waits for the gate, or for the AM to take events, it is looked at this often.
 const GATE_LOOK: Duration = Duration::from_millis(5);
 
-/// The thread's state.
+/// The thread's state. A part with the name of a file keeps its fields to that file.
 pub struct Thread {
     spec: DiskSpec,
     gate: Arc<Gate>,
-    report: Arc<Mutex<DiskReport>>,
-    events: SyncSender<DiskEvent>,
     commands: Receiver<Command>,
     wake: Arc<OwnedFd>,
-    bytes_ahead: Arc<AtomicU64>,
-    staged: StagedShare,
-    /// Written ahead of the partner since the last mark.
-    epoch_bytes: u64,
     ring: Ring,
     pool: BufferPool,
     store: Store,
     engine: Engine,
-    /// Whose replica this is, while it is one.
-    coordinator: Option<ev_types::ids::HostId>,
-    /// The newest role asked for; `role_set` once the engine has it.
-    role: Option<(Generation, DiskRole)>,
-    role_set: bool,
     actions: Vec<Action>,
     ops: Ops,
     locals: Locals,
@@ -102,30 +91,16 @@ pub struct Thread {
     lookout: Lookout,
     metadata: MetadataWrites,
     clients: Clients,
-    /// Flushes that wait for the log to be tidy as well.
-    tidying: Vec<SyncSender<bool>>,
-    /// Marks that the engine has not answered yet.
-    marking: VecDeque<Marking>,
-    catching_up: Option<SyncSender<Result<(), crate::MarkError>>>,
     snapshots: Snapshots,
     pausing: Pausing,
     growth: Growth,
-    /// The guest that this process takes up may have been answered ahead of the partner.
-    was_ahead: bool,
-    /// For the first role: see [`Input::NothingProposed`].
-    unproposed: Option<Generation>,
-    /// The instance of the partner's replica on which the guest relies, as the run folder has it.
-    relied_on: Option<u64>,
-    /// Events that the AM has no room for and that must not be lost, in order.
-    kept_events: VecDeque<DiskEvent>,
-    link_trouble: Option<String>,
-    engine_trouble: Option<String>,
-    /// The last comparison that has ended.
-    last_comparison: Option<Comparison>,
-    replaced: ReplacedBlocks,
-    ticked: Instant,
     rest: Rest,
     links: Links,
+    roles: Roles,
+    telling: Telling,
+    comparisons: Comparisons,
+    ticks: Ticks,
+    epochs: Epochs,
     ending: bool,
 }
 
@@ -152,21 +127,14 @@ impl Thread {
         let (clients, inline) = (Clients::listen(&spec)?, Inline::new(store.writes_without_blocking()));
         let pausing = Pausing::new(BarrierShare::new(&shared.gate, &shared.wake));
         Ok(Self {
-            staged: StagedShare::new(&shared.gate),
-            epoch_bytes: 0,
+            epochs: Epochs::new(&shared.gate, shared.bytes_ahead),
             gate: shared.gate,
-            report: shared.report,
-            events: shared.events,
             commands: shared.commands,
             wake: shared.wake,
-            bytes_ahead: shared.bytes_ahead,
             ring: Ring::new().map_err(OpenError::Ring)?,
             pool: BufferPool::default(),
             store,
             engine: Engine::Idle(Box::new(local)),
-            coordinator: None,
-            role: None,
-            role_set: true,
             actions: Vec::new(),
             ops: Ops::default(),
             locals: Locals::new(shared.unanswered),
@@ -175,23 +143,15 @@ impl Thread {
             lookout: Lookout::default(),
             metadata: MetadataWrites::default(),
             clients,
-            tidying: Vec::new(),
-            marking: VecDeque::new(),
-            catching_up: None,
             snapshots: Snapshots::default(),
             pausing,
             growth,
-            was_ahead: false,
-            unproposed: None,
-            relied_on: instance::relied_on(&spec),
-            kept_events: VecDeque::new(),
-            link_trouble: None,
-            engine_trouble: None,
-            last_comparison: None,
-            replaced: ReplacedBlocks::beside(&spec.beside(), spec.disk),
-            ticked: Instant::now(),
             rest: Rest::new(shared.at_rest),
             links: Links::default(),
+            roles: Roles::new(&spec),
+            telling: Telling::new(shared.report, shared.events),
+            comparisons: Comparisons::new(&spec),
+            ticks: Ticks::new(),
             ending: false,
             spec,
         })
@@ -279,14 +239,7 @@ impl Thread {
 
     fn obey(&mut self, command: Command) -> io::Result<()> {
         match command {
-            Command::Role { generation, role } => {
-                if self.role.as_ref().is_none_or(|(newest, _)| *newest <= generation) {
-                    self.role = Some((generation, role));
-                    self.role_set = false;
-                    // At once if possible: a link for this role may be the very next command.
-                    self.settle_role()?;
-                }
-            }
+            Command::Role { generation, role } => self.take_role(generation, role)?,
             Command::Link(stream) => self.take_link(stream),
             Command::Verify { right, bytes_per_s } => self.compare(right, bytes_per_s),
             Command::PutBack(done) => {
@@ -311,8 +264,8 @@ impl Thread {
             Command::Pause(step) => self.pause_step(step),
             Command::CatchUp(answer) => self.catch_up(answer),
             Command::EndAhead => self.coordinate(Input::EndAhead),
-            Command::WasAhead => self.was_ahead = true,
-            Command::NothingProposed(generation) => self.unproposed = Some(generation),
+            Command::WasAhead => self.roles.note_was_ahead(),
+            Command::NothingProposed(generation) => self.roles.note_nothing_proposed(generation),
             Command::ApplyEpoch { session, epoch } => self.tell_replica(ReplicaInput::ApplyEpoch { session, epoch }),
             Command::DiscardEpochs => self.tell_replica(ReplicaInput::DiscardEpochs),
             Command::Hold(held) => self.hold(held),
@@ -338,118 +291,6 @@ impl Thread {
 
     fn tell(&mut self, told: Told) {
         self.engine.tell(boot_time(), told, &mut self.actions);
-    }
-
-    /// Brings the engine into the role that the newest record gives it, as soon as nothing of the old role is under way.
-    fn settle_role(&mut self) -> io::Result<()> {
-        if self.role_set || self.ending {
-            return Ok(());
-        }
-        let Some((generation, role)) = self.role.clone() else { return Ok(()) };
-        match (&mut self.engine, &role) {
-            (Engine::Coordinator(coordinator), DiskRole::Coordinator { partner, good }) => {
-                let record = record(generation, *partner, good, self.spec.host);
-                coordinator.step(boot_time(), Input::Record(record), &mut self.actions);
-                self.role_set = true;
-                return Ok(());
-            }
-            (Engine::Replica(replica), DiskRole::Replica { coordinator }) if Some(*coordinator) == self.coordinator => {
-                replica.step(ReplicaInput::Record { generation }, &mut self.actions);
-                self.role_set = true;
-                return Ok(());
-            }
-            (Engine::Idle(_) | Engine::Coordinator(_) | Engine::Replica(_), _) => {}
-        }
-        self.change_role(generation, &role)
-    }
-
-    fn change_role(&mut self, generation: Generation, role: &DiskRole) -> io::Result<()> {
-        // A QEMU that waits here for the guest's memory is connected already.
-        let stays = matches!(self.engine, Engine::Replica(_)) && !matches!(role, DiskRole::Idle);
-        if !stays {
-            self.serve(false);
-        }
-        self.drop_link();
-        // What the old engine has said is still done: that an epoch is applied must not get lost.
-        self.perform_all()?;
-        self.abandon_waiting();
-        if !(self.engine.is_idle() && self.locals.is_empty() && !self.metadata.are_under_way()) {
-            return Ok(());
-        }
-        self.pausing.reset();
-        self.abandon_ops();
-        let local = self.take_local();
-        self.actions.clear();
-        self.refuse_marks();
-        self.refuse_snapshots();
-        let (now, was_ahead) = (boot_time(), std::mem::take(&mut self.was_ahead));
-        let unproposed = self.unproposed.take();
-        self.engine = match role {
-            DiskRole::Idle => Engine::Idle(Box::new(local)),
-            DiskRole::Replica { coordinator } => {
-                self.coordinator = Some(*coordinator);
-                if !local.is_failed() {
-                    instance::keep(&self.spec, self.store.replica_file(), local.instance());
-                }
-                Engine::Replica(Box::new(Replica::new(local, *coordinator, generation)))
-            }
-            DiskRole::Coordinator { partner, good } => {
-                // From here on, this replica receives writes that no partner confirms.
-                instance::forget(&self.spec);
-                let settings = Settings {
-                    partner_timeout: self.spec.partner_timeout,
-                    storage_timeout: self.spec.storage_timeout,
-                    copy_bytes_per_s: self.spec.copy_rate_limit,
-                };
-                let mut coordinator = Coordinator::new(local, settings, now);
-                let inputs = [
-                    self.relied_on.map(|partner| Input::ReliedOn { partner }),
-                    was_ahead.then_some(Input::WasAhead),
-                    unproposed.map(Input::NothingProposed),
-                    Some(Input::Record(record(generation, *partner, good, self.spec.host))),
-                ];
-                for input in inputs.into_iter().flatten() {
-                    coordinator.step(now, input, &mut self.actions);
-                }
-                Engine::Coordinator(Box::new(coordinator))
-            }
-        };
-        self.note_reliance()?;
-        if was_ahead && matches!(role, DiskRole::Coordinator { .. }) {
-            // The earlier process may have answered a flush that it did not finish.
-            self.flush_as_barrier();
-        }
-        self.role_set = true;
-        self.serve(matches!(role, DiskRole::Coordinator { .. } | DiskRole::Replica { .. }));
-        self.ask_for_link_at_once();
-        Ok(())
-    }
-
-    fn take_local(&mut self) -> ev_engines::mirror::LocalReplica {
-        let placeholder = Engine::Idle(Box::new(self.engine.local().clone()));
-        std::mem::replace(&mut self.engine, placeholder).into_local()
-    }
-
-    /// What was under way in an old role is nobody's any more. Its clients are gone, or have asked for nothing that is not answered.
-    fn abandon_ops(&mut self) {
-        for op in self.ops.numbers() {
-            self.conclude(op, Verdict::Failed);
-        }
-    }
-
-    /// Before the guest has an answer, the next process can know on whom the guest relies.
-    fn note_reliance(&mut self) -> io::Result<()> {
-        let relied_on = match &self.engine {
-            Engine::Coordinator(coordinator) => coordinator.relied_on(),
-            Engine::Replica(_) => None,
-            // It has no record yet.
-            Engine::Idle(_) => return Ok(()),
-        };
-        if self.relied_on != relied_on {
-            instance::rely_on(&self.spec, relied_on)?;
-            self.relied_on = relied_on;
-        }
-        Ok(())
     }
 
     fn perform_all(&mut self) -> io::Result<()> {

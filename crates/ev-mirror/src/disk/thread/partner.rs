@@ -192,9 +192,9 @@ impl Thread {
 
     /// Whether there is a partner.
     pub fn wants_link(&self) -> bool {
-        match &self.role {
-            Some((_, DiskRole::Coordinator { partner: Some(_), .. } | DiskRole::Replica { .. })) => true,
-            Some((_, DiskRole::Coordinator { partner: None, .. } | DiskRole::Idle)) | None => false,
+        match self.roles.newest() {
+            Some(DiskRole::Coordinator { partner: Some(_), .. } | DiskRole::Replica { .. }) => true,
+            Some(DiskRole::Coordinator { partner: None, .. } | DiskRole::Idle) | None => false,
         }
     }
 
@@ -317,7 +317,7 @@ impl Thread {
                     error @ (SessionError::Refuse(Refusal::OtherSize { .. })
                     | SessionError::Refused(Refusal::OtherSize { .. })),
                 ) => {
-                    self.link_trouble = Some(error.to_string());
+                    self.telling.set_link_trouble(Some(error.to_string()));
                     self.part_from_link();
                 }
                 Err(error @ SessionError::Refuse(_)) => {
@@ -357,7 +357,7 @@ impl Thread {
         self.tell(Told::Received(Message::Hello(hello)));
         if self.links.present.is_some() && !self.links.is_up {
             self.links.is_up = true;
-            self.link_trouble = None;
+            self.telling.set_link_trouble(None);
             self.event(DiskEvent::LinkUp { disk: self.spec.disk });
         }
     }

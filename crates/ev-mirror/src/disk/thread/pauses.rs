@@ -70,7 +70,7 @@ impl Thread {
         let Pausing { order, share, .. } = &mut self.pausing;
         event(order, &mut actions);
         // After `was_ahead`, the first role begins with a barrier.
-        share.set(order.has_barriers() || self.was_ahead);
+        share.set(order.has_barriers() || self.roles.was_ahead());
         order.release(|| share.others(), &mut actions);
         for action in actions.drain(..) {
             match action {
@@ -113,7 +113,7 @@ impl Thread {
             let _ =
                 ready.try_send(if self.clients.have_held_answers() { Withheld::Answers } else { Withheld::Nothing });
         }
-        if !self.was_ahead
+        if !self.roles.was_ahead()
             && let Some(ok) = self.pausing.order.durable()
         {
             self.pausing.when_durable.drain(..).for_each(|then| then(ok));

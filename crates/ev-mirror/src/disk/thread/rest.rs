@@ -47,8 +47,8 @@ impl Thread {
     fn is_at_rest(&self) -> bool {
         self.ops.is_empty()
             && self.locals.is_empty()
-            && self.marking.is_empty()
-            && self.tidying.is_empty()
+            && !self.epochs.have_open_marks()
+            && !self.ticks.have_waiting_flushes()
             && (self.links.is_up() || !self.wants_link())
             && !self.shortage.is_on()
             && self.rest.stirred.elapsed() >= REST_AFTER
@@ -64,10 +64,10 @@ impl Thread {
 
     /// How long the thread may sleep.
     pub fn wait_max(&self) -> Duration {
-        if self.clients.have_held_answers() || !self.kept_events.is_empty() {
+        if self.clients.have_held_answers() || self.telling.has_kept_events() {
             GATE_LOOK
         } else if self.is_at_rest() {
-            rest_tick(self.spec.partner_timeout).saturating_sub(self.ticked.elapsed())
+            rest_tick(self.spec.partner_timeout).saturating_sub(self.ticks.since_last())
         } else {
             TICK
         }
@@ -75,7 +75,7 @@ impl Thread {
 
     pub fn is_tick_due(&self) -> bool {
         let interval = if self.is_at_rest() { rest_tick(self.spec.partner_timeout) / 2 } else { TICK };
-        self.ticked.elapsed() >= interval
+        self.ticks.since_last() >= interval
     }
 }
 

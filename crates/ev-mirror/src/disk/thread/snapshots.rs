@@ -61,7 +61,7 @@ impl Snapshots {
 
 impl Thread {
     pub fn hold(&mut self, held: SyncSender<Result<(), SnapshotError>>) {
-        if matches!(self.engine, Engine::Coordinator(_)) && self.role_set {
+        if matches!(self.engine, Engine::Coordinator(_)) && self.roles.is_set() {
             self.snapshots.holding.push_back(held);
             self.coordinate(Input::Hold);
         } else {

@@ -16,9 +16,9 @@ impl Thread {
     }
 
     fn is_trim_cheap(&self) -> bool {
-        let is_cheap_there = match &self.role {
+        let is_cheap_there = match self.roles.newest() {
             // A partner that is away or behind would get the zeroes by a copy, and would first save what they replace.
-            Some((_, DiskRole::Coordinator { partner: Some(partner), good })) => {
+            Some(DiskRole::Coordinator { partner: Some(partner), good }) => {
                 let told = self.links.partners_trim();
                 told == Some(Trim::Cheap) && good.contains(partner) && good.contains(&self.spec.host)
             }
