@@ -24,13 +24,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ev_ram::prepare::OtherBlocks;
 use ev_types::processor;
 use ev_types::vm::{DiskBus, GuestSystem};
 use serde_json::{Value, json};
 
 use crate::accelerator::Accelerator;
 use crate::qemu::{Qemu, machine_version};
-use crate::ram::prepare::OtherBlocks;
 use crate::spec::{BootSource, CHECKPOINT_SOCKET, GuestSpec, SAVE_SOCKET, StartState};
 
 /// How long a disk request waits in QEMU for a disk server that is away (an AM that is being replaced). After that it

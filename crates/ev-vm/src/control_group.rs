@@ -16,11 +16,13 @@ use uuid::Uuid;
 
 use crate::spec::GuestSpec;
 
+pub use ev_ram::control_group::may_be_swapped;
+use ev_ram::control_group::{SWAP_LIMIT, below_root, root};
+
 /// What `<parent>` must be able to divide.
 const CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 const KEEPER: &str = "keeper";
 const BACKUPS: &str = "backups";
-const SWAP_LIMIT: &str = "memory.swap.max";
 /// The systemd unit that has the control groups of all QEMUs. It is not that of evd: systemd can't start a service again whose group divides
 /// its resources among processes that are still running (ADR 33).
 const UNIT: &str = "evenkeel-guests.service";
@@ -102,16 +104,9 @@ fn weight(group: &Path) -> Option<u32> {
 /// The group of this process and that of `UNIT`, by the texts of `/proc/self/mountinfo` and `/proc/self/cgroup` (proc(5), cgroups(7)).
 fn beside(mounts: &str, own: &str) -> Option<(PathBuf, PathBuf)> {
     let root = root(mounts)?;
-    let own = own.lines().find_map(|line| line.strip_prefix("0::/"))?;
-    let above = Path::new(own).parent().unwrap_or(Path::new(""));
+    let own = below_root(own)?;
+    let above = own.parent().unwrap_or(Path::new(""));
     Some((Path::new(root).join(own), Path::new(root).join(above).join(UNIT)))
-}
-
-fn root(mounts: &str) -> Option<&str> {
-    mounts.lines().find_map(|line| {
-        let (before, after) = line.split_once(" - ")?;
-        after.starts_with("cgroup2 ").then(|| before.split(' ').nth(4))?
-    })
 }
 
 /// Whether `parent` can divide its resources among groups below it.
@@ -205,15 +200,6 @@ fn forbid_swap(group: &Path) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         result => result,
     }
-}
-
-/// Whether Linux may swap the memory of this process, because no control group forbids it.
-#[must_use]
-pub fn may_be_swapped(process: u32) -> bool {
-    let texts = read("/proc/self/mountinfo").and_then(|mounts| Ok((mounts, read(&format!("/proc/{process}/cgroup"))?)));
-    let own = texts.ok().and_then(|(mounts, own)| beside(&mounts, &own)).map(|(own, _)| own);
-    let forbids = |group: &Path| fs::read_to_string(group.join(SWAP_LIMIT)).is_ok_and(|limit| limit.trim() == "0");
-    !own.is_some_and(|own| own.ancestors().any(forbids))
 }
 
 /// The files of a group, and their content.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ev_ram::prepare::{Offers, OtherBlocks, prepare};
 use ev_types::vm::{DISKS_MAX, Firmware, NICS_MAX, variables_part};
 use rustix::fs::{FlockOperation, Gid};
 
@@ -20,7 +21,6 @@ use crate::firmware::Ovmf;
 use crate::guest::StartError;
 use crate::jail::{Jail, real_program};
 use crate::qemu::{Qemu, Version};
-use crate::ram::prepare::{OtherBlocks, prepare};
 use crate::spec::{
     AGENT_SOCKET, BootSource, CHECKPOINT_SOCKET, GuestPaths, GuestSpec, INCOMING_SOCKET, Memory, PID_FILE, SAVE_SOCKET,
     StartState,
@@ -32,6 +32,9 @@ use crate::user::{QemuUser, User, UserError};
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The first version with `-machine aux-ram-share`.
 const SHARES_OTHER_BLOCKS: Version = Version { major: 10, minor: 0, micro: 0 };
+/// The versions of QEMU whose tables `ev-ramtrack/src/queues.rs` knows, without their last number. Read a later one's
+/// `migration/vmstate.c` before you add it.
+const KNOWN_QUEUES: std::ops::RangeInclusive<(u32, u32)> = (7, 2)..=(10, 0);
 /// [`is_locked`] holds the lock of `qemu.pid` for an instant, so a start tries it this often, with this pause.
 const LOCK_ATTEMPTS: u32 = 50;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
@@ -125,8 +128,15 @@ pub(crate) fn launch(
         inherited.push(file);
     } else if let Memory::Tracked(memory) = &spec.memory {
         let others = if version >= SHARES_OTHER_BLOCKS { OtherBlocks::Shared } else { OtherBlocks::Private };
-        let prepared = prepare(memory, others, (version, accelerator), &mut inherited)
-            .map_err(|(path, source)| StartError::File { what: "could not open", path, source })?;
+        let offers = Offers {
+            fast_queues: KNOWN_QUEUES.contains(&(version.major, version.minor)),
+            kvm_log: *accelerator == Accelerator::Kvm,
+        };
+        let prepared = prepare(memory, others, offers, &mut inherited).map_err(|(path, source)| StartError::File {
+            what: "could not open",
+            path,
+            source,
+        })?;
         files.ram = Some(prepared.ram);
         files.other_blocks = Some(others);
         environment.extend(prepared.environment);

@@ -1,36 +1,10 @@
-//! The memory of a running guest, followed from outside of QEMU: which pages were written, and copies of them.
-//!
-//! ```text
-//! QEMU: libev_ramtrack.so ── registers the memory's mappings with the kernel, reports their addresses
-//!                                        │
-//! here: GuestMemory (the files) ◄────────┘     RamTracker (PAGEMAP_SCAN, KVM's log) ─► Staging (copies of one epoch)
-//! ```
-//!
-//! Guest memory is a file (memfd) that QEMU and this process have mapped. It outlives neither, and is found again in
-//! QEMU's table of descriptors after this process was replaced.
+//! The memory of a running guest, from `ev-ram`, and a trial of its tracking with a real QEMU.
 
-mod blocks;
-mod board;
-mod faults;
-mod file;
-mod headroom;
-mod kvm_log;
-mod linux;
-mod page_tables;
-pub(crate) mod prepare;
-mod reclaim;
-mod report;
-mod staging;
-mod sys;
-mod tracker;
 mod trial;
 
-pub use blocks::{BlockLayout, GuestMemory, PAGES_MAX, PageNumber, RamLayout, TrackError};
-pub use file::{FileId, RamFile};
-pub use headroom::Headroom;
-pub use linux::{LINUX_MIN, linux_version};
-pub use prepare::{TrackedMemory, find_library};
-pub use staging::{PARTS_MAX, StagedPage, Staging};
-pub use sys::{PAGE_BYTES, PageBytes};
-pub use tracker::{FaultCount, Found, PartlyDone, PassError, PassReport, RamTracker, Tracking, Writes};
+pub use ev_ram::{
+    BlockLayout, FaultCount, FileId, Found, GuestMemory, Headroom, LINUX_MIN, PAGE_BYTES, PAGES_MAX, PARTS_MAX,
+    PageBytes, PageNumber, PartlyDone, PassError, PassReport, RamFile, RamLayout, RamTracker, StagedPage, Staging,
+    TrackError, TrackedMemory, Tracking, Writes, find_library, linux_version,
+};
 pub use trial::{TrialError, try_tracking};

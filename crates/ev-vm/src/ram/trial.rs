@@ -8,11 +8,7 @@ use ev_types::vm::{Firmware, GuestSystem, NicModel};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::TrackError;
-use super::file::RamFile;
-use super::prepare::TrackedMemory;
-use super::staging::{StagedPage, Staging};
-use super::tracker::{PassError, RamTracker};
+use super::{PassError, RamFile, RamTracker, StagedPage, Staging, TrackError, TrackedMemory};
 use crate::accelerator::Accelerator;
 use crate::guest::{AttachError, Guest, StartError};
 use crate::qemu::{ProbeError, Qemu};

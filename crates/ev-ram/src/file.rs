@@ -80,7 +80,11 @@ impl RamFile {
         self.id
     }
 
-    pub(crate) fn duplicate(&self) -> io::Result<OwnedFd> {
+    /// Another descriptor of the same file.
+    ///
+    /// # Errors
+    /// Too many files are open.
+    pub fn duplicate(&self) -> io::Result<OwnedFd> {
         self.file.try_clone()
     }
 }

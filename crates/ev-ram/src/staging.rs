@@ -246,7 +246,7 @@ impl Part {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ram::blocks::BlockLayout;
+    use crate::blocks::BlockLayout;
 
     /// Fills the first places, and clears the staging. Returns how many places still have their memory.
     fn epoch(staging: &mut Staging, pages: u32) -> usize {

@@ -218,12 +218,15 @@ impl GuestMemory {
         self.fast_queues
     }
 
-    pub(crate) fn state_file(&self) -> &File {
+    /// The file into which QEMU saves the state of its devices.
+    #[must_use]
+    pub fn state_file(&self) -> &File {
         &self.state_file
     }
 
     /// The name under which QEMU writes [`Self::state_file`].
-    pub(crate) fn state_path(&self) -> &str {
+    #[must_use]
+    pub fn state_path(&self) -> &str {
         &self.state_path
     }
 

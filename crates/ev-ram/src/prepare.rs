@@ -10,8 +10,6 @@ use rustix::fs::OFlags;
 
 use super::file::RamFile;
 use super::{board, sys};
-use crate::accelerator::Accelerator;
-use crate::qemu::Version;
 
 /// Memory file into which QEMU writes its device state.
 pub(crate) const STATE_FILE_NAME: &str = "evenkeel-device-state";
@@ -19,9 +17,6 @@ pub(crate) const STATE_FILE_NAME: &str = "evenkeel-device-state";
 pub(crate) const REPORT_FILE_NAME: &str = "evenkeel-ram-report";
 /// Memory file in which the library finds the age of a checkpoint.
 pub(crate) const CLOCK_FILE_NAME: &str = "evenkeel-clock";
-/// The versions of QEMU whose tables `ev-ramtrack/src/queues.rs` knows, without their last number. Read a later one's
-/// `migration/vmstate.c` before you add it.
-const KNOWN_QUEUES: std::ops::RangeInclusive<(u32, u32)> = (7, 2)..=(10, 0);
 const UFFD_DEVICE: &str = "/dev/userfaultfd";
 const LIBRARY_NAME: &str = "libev_ramtrack.so";
 /// Where packages put it.
@@ -45,26 +40,39 @@ pub fn find_library() -> Option<PathBuf> {
 
 /// Whether other RAM blocks (VGA, ROMs) are to be memory files too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OtherBlocks {
+pub enum OtherBlocks {
     /// QEMU 10.0 and newer: `aux-ram-share=on`.
     Shared,
     /// QEMU keeps them to itself.
     Private,
 }
 
+/// What the library may do in this QEMU, besides tracking.
+#[derive(Debug, Clone, Copy)]
+pub struct Offers {
+    /// Save virtio queues in one step. The library must know this version of QEMU.
+    pub fast_queues: bool,
+    /// Pass on KVM's log of written pages.
+    pub kvm_log: bool,
+}
+
 /// For the child process.
 #[derive(Debug)]
-pub(crate) struct Prepared {
+pub struct Prepared {
     /// Number of the memory file's descriptor.
     pub ram: i32,
+    /// Variables that load the library, and tell it what to do.
     pub environment: Vec<(&'static str, OsString)>,
 }
 
 /// Opens what QEMU is to inherit.
-pub(crate) fn prepare(
+///
+/// # Errors
+/// The file that can't be made or opened, and why.
+pub fn prepare(
     memory: &TrackedMemory,
     others: OtherBlocks,
-    (version, accelerator): (Version, &Accelerator),
+    Offers { fast_queues, kvm_log }: Offers,
     inherited: &mut Vec<OwnedFd>,
 ) -> Result<Prepared, (PathBuf, io::Error)> {
     let in_memory = |error| (PathBuf::from("(memory file)"), error);
@@ -88,10 +96,10 @@ pub(crate) fn prepare(
     let id = memory.file.id();
     let mut told = format!("1 report={report} clock={clock} others={others} ram={}:{}", id.device, id.inode);
     let mut offers = Vec::new();
-    if KNOWN_QUEUES.contains(&(version.major, version.minor)) {
+    if fast_queues {
         offers.push("queues=fast".to_owned());
     }
-    if *accelerator == Accelerator::Kvm {
+    if kvm_log {
         offers.push(format!("board={}", keep(board::create(memory.file.bytes()).map_err(in_memory)?)));
     }
     // Where it can't be opened (no such device, not root), the library tries the system call, and reports.
