@@ -199,6 +199,15 @@ impl TestLab {
         }
     }
 
+    /// Does the work while `h1` and `h2` send at most 1 Gbit/s on each private link.
+    pub fn at_gigabit<T>(&self, work: impl FnOnce() -> T) -> T {
+        let set = |bits_per_s| ["h1", "h2"].map(|host| self.set_private_rate(host, bits_per_s));
+        set(Some(1_000_000_000));
+        let outcome = work();
+        set(None);
+        outcome
+    }
+
     /// The next program of that host which comes to the step is to stop there.
     ///
     /// # Panics

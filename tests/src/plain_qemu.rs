@@ -73,6 +73,14 @@ impl<'a> PlainQemu<'a> {
         plain
     }
 
+    /// Seconds of a processor that it has taken.
+    ///
+    /// # Panics
+    /// If it has ended.
+    pub fn processor_s(&self) -> f64 {
+        self.running.as_ref().and_then(|process| crate::processor_s(process.child.id())).expect("QEMU runs")
+    }
+
     fn launch(&self, host: &str, more: &[&str]) -> Process {
         let value = |option: &str| self.arguments.iter().skip_while(|word| *word != option).nth(1).expect("an option");
         let accelerator = if self.like.accelerator.as_deref() == Some("kvm") { "kvm" } else { "tcg,thread=single" };

@@ -9,7 +9,7 @@ use super::vm::Vm;
 
 /// Kills the active host so many times, each time after its standby is back.
 pub fn measure(vm: &Vm<'_>, system: &System<'_>, kills: usize) -> Map<String, Value> {
-    let stream = Stream::start(vm.lab, TinyImage::ADDRESS);
+    let stream = Stream::start(system.lab, TinyImage::ADDRESS);
     let mut asked = "h1".to_owned();
     let (mut blackouts, mut takeovers) = (Vec::new(), Vec::new());
     for kill in 1..=kills {

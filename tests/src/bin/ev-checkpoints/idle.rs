@@ -13,7 +13,7 @@ pub fn measure(lab: &TestLab, pool: Pool<'_>, kills: usize) -> Map<String, Value
     let arguments = TinyImage::find().create_measured_arguments("tiny", MEMORY_MIB, "");
     let system = System::unprotected(lab, pool, "tiny", &arguments);
     system.boot_id();
-    let vm = Vm { lab, uuid: system.uuid() };
+    let vm = Vm::of(&system);
     let (alone, alone_share) = (latency(lab), processor_share(&vm));
     pool.ok("h1", &["vm-protect", system.vm, "--level", "3", "--wait"]);
     system.protected("h1");

@@ -1,44 +1,34 @@
 //! Reads what a VM's programs take on both hosts.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
-use ev_tests::{TestLab, processor_s};
+use ev_tests::{System, VmProcesses};
 
 /// Where the VM is on each host.
-pub struct Vm<'a> {
-    pub lab: &'a TestLab,
-    pub uuid: String,
-}
+pub struct Vm<'a>(VmProcesses<'a>);
 
-impl Vm<'_> {
-    /// Seconds of a processor that its AM and its QEMU have taken, on `h1` and on `h2`.
+impl<'a> Vm<'a> {
+    pub fn of(system: &System<'a>) -> Self {
+        Self(VmProcesses { lab: system.lab, uuid: system.uuid() })
+    }
+
     pub fn processor_s(&self) -> [f64; 2] {
-        ["h1", "h2"].map(|host| ["am", "qemu"].iter().filter_map(|name| processor_s(self.process(host, name)?)).sum())
+        self.0.processor_s()
     }
 
     /// The memory of its AM on `h1`, without the guest's.
     pub fn manager_mib(&self) -> f64 {
-        let process = self.process("h1", "am").expect("the VM has an AM on h1");
+        let process = self.0.find("h1", "am").expect("the VM has an AM on h1");
         let status = std::fs::read_to_string(format!("/proc/{process}/status")).expect("the AM runs");
         let kib =
             status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next()?.parse().ok());
         kib.map(|kib: f64| kib / 1024.0).expect("Linux tells a process's own memory")
     }
 
-    fn process(&self, host: &str, name: &str) -> Option<u32> {
-        std::fs::read_to_string(self.folder(host).join(format!("{name}.pid"))).ok()?.trim().parse().ok()
-    }
-
-    fn folder(&self, host: &str) -> PathBuf {
-        let node = self.lab.plan().node(host).expect("a host of the lab");
-        self.lab.plan().run_dir(node).join("vms").join(&self.uuid)
-    }
-
     /// The newest takeover that the AM's log on that host has: `running: 10.962969ms`.
     pub fn takeover(&self, host: &str) -> Option<Duration> {
-        let node = self.lab.plan().node(host).expect("a host of the lab");
-        let log = self.lab.plan().state_dir(node).join("logs").join(format!("{}.log", self.uuid));
+        let node = self.0.lab.plan().node(host).expect("a host of the lab");
+        let log = self.0.lab.plan().state_dir(node).join("logs").join(format!("{}.log", self.0.uuid));
         let text = std::fs::read_to_string(log).ok()?;
         let line = text.lines().rev().find(|line| line.contains("went on from its memory"))?;
         let time = line.split_once("running: ")?.1.split(' ').next()?;

@@ -63,7 +63,7 @@ fn pgbench_cost(lab: &TestLab, pool: Pool<'_>) -> Cost {
 
 /// Without protection it is measured before and after: the host itself is not equally fast at all times. The guest ends after that.
 fn cost(lab: &TestLab, system: &System<'_>, name: &str, work: impl Fn() -> f64) -> Cost {
-    let vm = Vm { lab, uuid: system.uuid() };
+    let vm = Vm::of(system);
     let with_processors = || {
         let (before, start) = (vm.processor_s(), Instant::now());
         let rate = work();
