@@ -170,6 +170,11 @@ impl TinyImage {
         words
     }
 
+    /// The same with one processor and the usual memory.
+    pub fn create_small_measured_arguments(&self, name: &str, parameters: &str) -> Vec<String> {
+        self.arguments_with(name, "256M", &format!("ev.address={}/24 {parameters}", Self::ADDRESS))
+    }
+
     fn arguments_with(&self, name: &str, disk: &str, parameters: &str) -> Vec<String> {
         self.arguments_of(name, self.memory_mib, disk, parameters)
     }

@@ -309,6 +309,18 @@ impl<'a> System<'a> {
         self.goes_on_elsewhere_after(stream, asked, |active| self.lab.kill(active).expect("the host dies"))
     }
 
+    /// The same, but the switch notices the death only after the takeover. Copper needs up to 750 ms to report a lost link.
+    ///
+    /// # Panics
+    /// If the guest does not go on, or if the client or the guest noticed.
+    #[track_caller]
+    pub fn kill_active_with_links_up(&self, stream: &Stream, asked: &str) -> GoneOn {
+        let gone_on =
+            self.goes_on_elsewhere_after(stream, asked, |active| self.lab.freeze(active).expect("the host stops"));
+        self.lab.kill(&gone_on.from).expect("the host dies");
+        gone_on
+    }
+
     /// The dead host is switched on, and the guest is protected again, while it runs; how long that took.
     ///
     /// # Panics

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::vm::Vm;
 
-/// Kills the active host so many times, each time after its standby is back.
+/// Kills the active host so many times, each time after its standby is back. Half as many times, its links stay up.
 pub fn measure(vm: &Vm<'_>, system: &System<'_>, kills: usize) -> Map<String, Value> {
     let stream = Stream::start(system.lab, TinyImage::ADDRESS);
     let mut asked = "h1".to_owned();
@@ -24,13 +24,26 @@ pub fn measure(vm: &Vm<'_>, system: &System<'_>, kills: usize) -> Map<String, Va
         system.bring_back(&stream, &gone_on);
         asked = gone_on.to;
     }
+    let mut with_link_up = Vec::new();
+    for kill in 1..=kills.div_ceil(2) {
+        let gone_on = system.kill_active_with_links_up(&stream, &asked);
+        eprintln!(
+            "kill {kill} with the links up: {} to {}, no answer for {:?}",
+            gone_on.from, gone_on.to, gone_on.blackout
+        );
+        with_link_up.push(gone_on.blackout);
+        system.bring_back(&stream, &gone_on);
+        asked = gone_on.to;
+    }
     stream.stop();
-    let (blackouts, takeovers) = (sorted_ms(&blackouts), sorted_ms(&takeovers));
+    let [blackouts, takeovers, with_link_up] = [blackouts, takeovers, with_link_up].map(|times| sorted_ms(&times));
     let at = |values: &[f64], share: usize| values.get(values.len().saturating_sub(1) * share / 100).copied();
     [
         ("kills", json!(kills)),
         ("blackout_median_ms", json!(at(&blackouts, 50))),
         ("blackout_worst_ms", json!(at(&blackouts, 100))),
+        ("blackout_link_up_median_ms", json!(at(&with_link_up, 50))),
+        ("blackout_link_up_worst_ms", json!(at(&with_link_up, 100))),
         ("takeover_median_ms", json!(at(&takeovers, 50))),
     ]
     .map(|(name, value)| (name.to_owned(), value))
