@@ -1,46 +1,17 @@
 //! The tiny guest on plain QEMU, with a raw file and a TAP device. Benchmarks compare Evenkeel with it.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use ev_api::vm::VmView;
 use ev_lab::Network;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::{TestLab, TinyImage};
+use crate::{MonitoredQemu, TestLab, TinyImage};
 
 const MIGRATION_PORT: u16 = 4444;
 const MIGRATION_TIME_MAX: Duration = Duration::from_secs(300);
 const LOOK: Duration = Duration::from_millis(5);
-
-/// One QEMU, with its monitor on standard input and output. It ends when this is dropped.
-#[derive(Debug)]
-struct Process {
-    child: Child,
-    answers: BufReader<ChildStdout>,
-}
-
-impl Process {
-    fn ask(&mut self, command: &str, arguments: &Value) -> Value {
-        let monitor = self.child.stdin.as_mut().expect("it is piped");
-        writeln!(monitor, "{}", json!({ "execute": command, "arguments": arguments })).expect("QEMU runs");
-        let answer = (&mut self.answers).lines().find_map(|line| {
-            let message: Value = serde_json::from_str(&line.expect("QEMU runs")).expect("QEMU speaks JSON");
-            assert!(message.get("error").is_none(), "{command}: {message}");
-            message.get("return").cloned()
-        });
-        answer.expect("QEMU runs")
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
 
 /// Both hosts of the lab share its disk.
 #[derive(Debug)]
@@ -49,7 +20,7 @@ pub struct PlainQemu<'a> {
     like: VmView,
     arguments: &'a [String],
     disk: NamedTempFile,
-    running: Option<Process>,
+    running: Option<MonitoredQemu>,
 }
 
 impl<'a> PlainQemu<'a> {
@@ -78,14 +49,14 @@ impl<'a> PlainQemu<'a> {
     /// # Panics
     /// If it has ended.
     pub fn processor_s(&self) -> f64 {
-        self.running.as_ref().and_then(|process| crate::processor_s(process.child.id())).expect("QEMU runs")
+        self.running.as_ref().and_then(|process| crate::processor_s(process.pid())).expect("QEMU runs")
     }
 
-    fn launch(&self, host: &str, more: &[&str]) -> Process {
+    fn launch(&self, host: &str, more: &[&str]) -> MonitoredQemu {
         let value = |option: &str| self.arguments.iter().skip_while(|word| *word != option).nth(1).expect("an option");
         let accelerator = if self.like.accelerator.as_deref() == Some("kvm") { "kvm" } else { "tcg,thread=single" };
         let mut qemu = self.lab.command(host, "qemu-system-x86_64").expect("the host runs");
-        qemu.args(["-nodefaults", "-display", "none", "-machine", "q35", "-accel", accelerator, "-qmp", "stdio"]);
+        qemu.args(["-nodefaults", "-display", "none", "-machine", "q35", "-accel", accelerator]);
         // The guest's first process needs a console.
         qemu.args(["-serial", "null"]);
         qemu.args(["-cpu", &self.like.cpu_model, "-smp", value("--vcpus"), "-m", value("--memory")]);
@@ -98,10 +69,7 @@ impl<'a> PlainQemu<'a> {
             "-device",
             "virtio-net-pci,netdev=nic",
         ]);
-        let mut child = qemu.args(more).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("QEMU starts");
-        let mut process = Process { answers: BufReader::new(child.stdout.take().expect("it is piped")), child };
-        process.ask("qmp_capabilities", &json!({}));
-        process
+        MonitoredQemu::start(qemu.args(more))
     }
 
     /// Starts QEMU on the other host, and migrates the guest there over the first private link. QEMU's own limit of the rate is lifted.
