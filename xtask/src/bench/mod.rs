@@ -12,6 +12,7 @@ mod lab;
 mod limit;
 mod mirror;
 mod moves;
+mod peers;
 mod servers;
 mod snapshot;
 mod watched;
@@ -54,6 +55,14 @@ pub enum Bench {
         /// Count faults and calls under KVM instead. An emulated machine serves if this one's KVM can't boot Linux
         #[arg(long, conflicts_with_all = ["kills", "quick"])]
         kvm: bool,
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
+    /// Level 3 beside QEMU's COLO, with the same guest and client: delays, flushed writes, pauses, and a host's death
+    Peers {
+        /// How often both are measured; the median is told
+        #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+        rounds: u32,
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
@@ -170,6 +179,7 @@ pub fn run(bench: &Bench, build: Build) -> Result<()> {
     match bench {
         Bench::Failover { runs, output } => failover::run(*runs, *output),
         Bench::Move { runs, output } => moves::run(*runs, *output),
+        Bench::Peers { rounds, output } => peers::run(*rounds, *output),
         Bench::Guest { output } => guest::run(*output),
         Bench::Checkpoint { kvm: true, output, .. } => checkpoint::count_under_kvm(*output),
         Bench::Checkpoint { quick: true, output, .. } => checkpoint::run(&checkpoint::Extent::QUICK, *output),
