@@ -7,6 +7,7 @@ use std::time::Duration;
 use ev_engines::checkpoint::{Epoch, Session};
 
 use super::handle::{CommandError, Disk};
+use super::pauses::WhenDurable;
 use super::thread::Command;
 
 /// Why an epoch was not marked. The disk goes on as before.
@@ -80,6 +81,11 @@ impl Disk {
     /// On the standby: everything up to this epoch is decided and is to be written, in order. An epoch that is not staged is left out.
     pub fn apply_epoch(&self, session: Session, epoch: Epoch) -> Result<(), CommandError> {
         self.send(Command::ApplyEpoch { session, epoch })
+    }
+
+    /// On the standby, before the role of a takeover: makes all epochs durable that were told to be applied, and then calls back.
+    pub fn flush_epochs(&self, then: WhenDurable) -> Result<(), CommandError> {
+        self.send(Command::FlushEpochs(then))
     }
 
     /// On the standby: drops what is staged and was not told to be applied; nobody goes on from it. The replica takes no more of the

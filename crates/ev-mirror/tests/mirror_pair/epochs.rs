@@ -114,6 +114,8 @@ fn a_standby_takes_over_from_what_was_decided_and_its_client_stays_connected() {
     staged(&pair, 3);
     pair.b.disk().apply_epoch(SESSION, Epoch(2)).unwrap();
     // In this moment the old active host is dead, and the new record comes.
+    let (done, flushed) = std::sync::mpsc::channel();
+    pair.b.disk().flush_epochs(Box::new(move |ok| done.send(ok).unwrap())).unwrap();
     let role = DiskRole::Coordinator { partner: Some(A), good: [B].into() };
     let taken = pair.generation.next();
     pair.b.disk().role(taken, role.clone(), false).unwrap();
@@ -123,6 +125,7 @@ fn a_standby_takes_over_from_what_was_decided_and_its_client_stays_connected() {
         |event| matches!(event, DiskEvent::ReplicaLost { host: A, seen, .. } if *seen == taken),
     );
     pair.b.disk().role(taken.next(), role, false).unwrap();
+    assert_eq!(flushed.recv_timeout(wait_timeout()), Ok(true));
     waiting.write(2 * MIB, &pattern(4, 4096));
     assert!(waiting.read(0, 4096) == pattern(1, 4096), "epoch 2 was decided");
     assert!(waiting.read(MIB, 4096) == [0; 4096], "epoch 3 was not");

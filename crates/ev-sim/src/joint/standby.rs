@@ -102,6 +102,7 @@ impl World {
         let Some(waiting) = am.waiting.take_if(|_| !stays) else { return };
         if goes_on {
             am.taking = Some(waiting);
+            self.tell_replica(index, ReplicaInput::FlushEpochs);
             self.tell_standby(index, StandbyEvent::TakeOver);
         } else {
             self.tell_replica(index, ReplicaInput::DiscardEpochs);

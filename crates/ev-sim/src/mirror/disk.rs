@@ -97,6 +97,11 @@ impl Disk {
         &self.cache
     }
 
+    /// Whether a power cut would change nothing.
+    pub fn is_durable(&self) -> bool {
+        self.durable == self.cache
+    }
+
     pub fn read(&self, extent: Extent) -> Option<Vec<Sector>> {
         let range = sectors(extent);
         let readable = !self.failed && self.bad.range(range.clone()).next().is_none();

@@ -84,6 +84,8 @@ impl World {
         match role {
             Role::Coordinator(_) if was_coordinator => {}
             Role::Coordinator(_) if goes_on => {
+                let Host { process, disk, .. } = &mut self.hosts[place];
+                process.iter_mut().for_each(|process| process.tell_replica(disk, ReplicaInput::FlushEpochs));
                 self.standby(place, StandbyEvent::TakeOver);
                 self.after(place);
             }
@@ -108,10 +110,11 @@ impl World {
             return;
         }
         let goes_on = process.goes_on.take().expect("it is known when what was decided is applied");
+        let has_failed = process.coordinator().is_some_and(|engine| engine.local().is_failed());
         self.continuing = false;
         match goes_on {
-            GoesOn::From(epoch) => self.go_on(place, epoch),
-            GoesOn::Nothing => {
+            GoesOn::From(epoch) if !has_failed => self.go_on(place, epoch),
+            GoesOn::From(_) | GoesOn::Nothing => {
                 self.tell(|| format!("host {place} has nothing to go on from"));
                 self.is_started_from(HOSTS[place]);
                 self.recovering = true;
@@ -130,6 +133,10 @@ impl World {
         for (sector, (here, then)) in self.hosts[place].disk.content().iter().zip(&checkpoint.content).enumerate() {
             assert_eq!(here, then, "the guest goes on from epoch {epoch}, and sector {sector} is not of it");
         }
+        assert!(
+            self.hosts[place].disk.is_durable(),
+            "the new QEMU would answer a flush of writes that are not durable"
+        );
         self.oracle = checkpoint.oracle;
         self.behind = None;
         self.now += 1;

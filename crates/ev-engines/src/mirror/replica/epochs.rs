@@ -9,7 +9,7 @@ use super::super::message::{
 };
 use super::super::room::Room;
 use super::super::snapshot::SnapshotMark;
-use super::staging::{Refused, Staging, Stream};
+use super::staging::{Refused, Staging, Stream, UNFLUSHED_BYTES_MAX};
 use super::{Link, Op, Replica, Stage, Task};
 use crate::checkpoint::{Epoch, Session};
 
@@ -173,6 +173,15 @@ impl Replica {
     pub(super) fn apply_epoch(&mut self, session: Session, epoch: Epoch) {
         if let Some(staging) = &mut self.staging {
             staging.decide(session, epoch);
+        }
+        self.flush_decided(UNFLUSHED_BYTES_MAX);
+    }
+
+    /// Flushes behind the decided epochs if at least so many of their bytes are not flushed.
+    pub(super) fn flush_decided(&mut self, bytes_min: u64) {
+        if self.staging.as_ref().is_some_and(|staging| staging.unflushed_bytes() >= bytes_min) {
+            let id = self.staged_op();
+            self.staging.iter_mut().for_each(|staging| staging.flush_decided(id));
         }
     }
 

@@ -58,6 +58,9 @@ pub enum ReplicaInput {
     },
     /// Nobody will go on from what is staged.
     DiscardEpochs,
+    /// The guest is about to continue here. Its new QEMU has written nothing, and so would answer the guest's first flush by itself.
+    /// Everything decided is durable when [`Replica::is_applying`] turns false.
+    FlushEpochs,
     /// Whether writes to this replica find room. Those that don't are under way until they do.
     Room(Room),
     /// The operation is not done, and never will be. Only while [`Replica::is_linked`] is false, and not for what is staged: the coordinator sends
@@ -205,6 +208,7 @@ impl Replica {
             ReplicaInput::Record { generation } => self.generation = self.generation.max(generation),
             ReplicaInput::ApplyEpoch { session, epoch } => self.apply_epoch(session, epoch),
             ReplicaInput::DiscardEpochs => self.discard_epochs(out),
+            ReplicaInput::FlushEpochs => self.flush_decided(1),
             ReplicaInput::Room(room) => self.room_here(room, out),
             ReplicaInput::Grown { size_bytes } => {
                 self.drop_link(out);

@@ -10,6 +10,8 @@
 //! What is due is written as the coordinator's host wrote it: a write that overlaps one under way waits for it, and nothing passes a
 //! flush or a durable write. So whatever a power cut leaves of an epoch that is being applied is a state that the guest's
 //! own disk could have been found in.
+//!
+//! The replica also flushes by itself: before a takeover, and after [`UNFLUSHED_BYTES_MAX`], so that the takeover's flush is short.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,6 +22,8 @@ use crate::checkpoint::{Epoch, Session};
 /// Most that all disks of a VM together may stage on a host, in bytes. More, and the session is lost: its epochs are longer than this host can
 /// hold back.
 pub const STAGED_BYTES_MAX: u64 = 256 << 20;
+/// With so many bytes of decided writes that the guest has not flushed, the replica flushes them behind their epoch.
+pub const UNFLUSHED_BYTES_MAX: u64 = 4 << 20;
 /// What an operation counts for besides its data.
 const STEP_BYTES: u64 = 256;
 /// Whole epochs that are not told to be applied. The active side has at most two unconfirmed; with so many it is not followed any more,
@@ -45,10 +49,10 @@ enum Step {
         id: OpId,
         write: Write,
     },
-    /// Under its number here, and that of the coordinator.
+    /// Under its number here, and that of the coordinator, if it comes from there.
     Flush {
         id: OpId,
-        theirs: OpId,
+        theirs: Option<OpId>,
     },
     /// The replica as it is between the steps before and behind this one belongs to a snapshot.
     Snapshot(SnapshotMark),
@@ -115,6 +119,8 @@ pub(super) struct Staging {
     due: VecDeque<Step>,
     running: BTreeMap<OpId, Step>,
     bytes: u64,
+    /// Of the decided writes behind the last decided flush.
+    unflushed_bytes: u64,
 }
 
 impl Staging {
@@ -129,6 +135,8 @@ impl Staging {
             due: VecDeque::new(),
             running: BTreeMap::new(),
             bytes: 0,
+            // Writes before the first mark may not be flushed either.
+            unflushed_bytes: STEP_BYTES,
         }
     }
 
@@ -161,7 +169,7 @@ impl Staging {
     }
 
     pub fn flush(&mut self, id: OpId, theirs: OpId, elsewhere: u64) -> Result<(), Refused> {
-        self.push(Step::Flush { id, theirs }, elsewhere)
+        self.push(Step::Flush { id, theirs: Some(theirs) }, elsewhere)
     }
 
     pub fn snapshot(&mut self, mark: SnapshotMark, elsewhere: u64) -> Result<(), Refused> {
@@ -199,9 +207,28 @@ impl Staging {
             return;
         }
         while let Some(part) = self.whole.pop_front_if(|part| part.epoch <= epoch) {
-            self.due.extend(part.steps);
-            self.due.push_back(Step::End(part.epoch));
+            part.steps.into_iter().chain([Step::End(part.epoch)]).for_each(|step| self.make_due(step));
         }
+    }
+
+    fn make_due(&mut self, step: Step) {
+        match step {
+            Step::Write { .. } => self.unflushed_bytes += step.bytes(),
+            Step::Flush { .. } => self.unflushed_bytes = 0,
+            Step::Snapshot(_) | Step::End(_) => {}
+        }
+        self.due.push_back(step);
+    }
+
+    pub fn unflushed_bytes(&self) -> u64 {
+        self.unflushed_bytes
+    }
+
+    /// Flushes behind all that is decided.
+    pub fn flush_decided(&mut self, id: OpId) {
+        let step = Step::Flush { id, theirs: None };
+        self.bytes += step.bytes();
+        self.make_due(step);
     }
 
     /// Makes the flushes due that came after the last epoch. Returns false, and changes nothing, if anything else is undecided.
@@ -209,7 +236,7 @@ impl Staging {
         let only_flushes = self.tail.iter().all(|step| matches!(step, Step::Flush { .. }));
         let is_last = self.stream == Stream::Live && self.whole.is_empty() && only_flushes;
         if is_last {
-            self.due.extend(self.tail.drain(..));
+            std::mem::take(&mut self.tail).into_iter().for_each(|step| self.make_due(step));
         }
         is_last
     }
@@ -236,6 +263,7 @@ impl Staging {
         self.discard(out);
         let due: Vec<Step> = self.due.drain(..).collect();
         self.forget(due, out);
+        self.unflushed_bytes = 0;
     }
 
     fn forget(&mut self, steps: Vec<Step>, out: &mut Vec<Action>) {
@@ -282,7 +310,7 @@ impl Staging {
         self.bytes -= step.bytes();
         match step {
             // The coordinator counts on it for its write-intent log.
-            Step::Flush { theirs, .. } if self.stream == Stream::Live => {
+            Step::Flush { theirs: Some(theirs), .. } if self.stream == Stream::Live => {
                 out.push(Action::Send(Message::Ack { op: theirs, outcome: Outcome::Done }));
             }
             Step::Write { .. } | Step::Flush { .. } | Step::Snapshot(_) | Step::End(_) => {}

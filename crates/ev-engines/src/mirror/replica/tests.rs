@@ -9,7 +9,7 @@ use super::super::log::RegionLog;
 use super::super::message::{CopyKind, Durability, Epochs, WriteKind};
 use super::super::region::Geometry;
 use super::super::snapshot::SnapshotMark;
-use super::staging::{EPOCHS_MAX, STAGED_BYTES_MAX};
+use super::staging::{EPOCHS_MAX, STAGED_BYTES_MAX, UNFLUSHED_BYTES_MAX};
 use super::*;
 
 const HERE: HostId = MemberId(2);
@@ -152,6 +152,43 @@ fn an_epoch_is_written_when_it_is_told_to_be_and_flushed_where_the_guest_did() {
     assert_eq!(bench.mark(3), [staged(3, false)]);
     assert!(bench.under_way().is_empty() && !bench.replica.is_applying());
     assert_eq!(bench.replica.staged_bytes(), 512 + 256, "the third write");
+}
+
+#[test]
+fn a_takeover_flushes_only_what_is_decided_and_not_flushed() {
+    let mut bench = Bench::in_session();
+    bench.write(1, write(0, 512));
+    bench.flush(2);
+    bench.mark(2);
+    bench.write(3, write(512, 512));
+    bench.mark(3);
+    bench.apply(2);
+    (0..2).for_each(|_| drop(bench.end(true)));
+    bench.step(ReplicaInput::FlushEpochs);
+    assert!(!bench.replica.is_applying(), "the guest has flushed epoch 2");
+
+    bench.apply(3);
+    bench.step(ReplicaInput::FlushEpochs);
+    assert_eq!(bench.end(true), [applied(3)]);
+    assert!(bench.under_way() == [LocalIo::Flush] && bench.replica.is_applying());
+    assert_eq!(bench.end(true), [], "the coordinator has not asked for it");
+    assert!(!bench.replica.is_applying() && bench.replica.staged_bytes() == 0);
+}
+
+#[test]
+fn many_writes_without_a_flush_are_flushed_behind_their_epoch() {
+    let mut bench = Bench::in_session();
+    let quarter = u32::try_from(UNFLUSHED_BYTES_MAX / 4).unwrap();
+    for epoch in 2..10 {
+        bench.write(epoch, write(0, quarter));
+        assert_eq!(bench.mark(epoch), [staged(epoch, false)]);
+        bench.apply(epoch);
+        assert_eq!(bench.end(true), [applied(epoch)], "no answer to the guest's clients waits for it");
+        assert_eq!(bench.under_way() == [LocalIo::Flush], epoch % 4 == 1, "epoch {epoch}");
+        if bench.replica.is_applying() {
+            bench.end(true);
+        }
+    }
 }
 
 #[test]

@@ -51,6 +51,7 @@ pub enum Command {
         epoch: Epoch,
     },
     DiscardEpochs,
+    FlushEpochs(crate::disk::pauses::WhenDurable),
     /// Begin no write until `Release`. The answer comes when none is under way.
     Hold(SyncSender<Result<(), SnapshotError>>),
     Snapshot {

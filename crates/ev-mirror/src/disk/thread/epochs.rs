@@ -12,6 +12,7 @@ use super::Thread;
 use super::clients::Verdict;
 use super::engine::Engine;
 use crate::disk::epochs::MarkError;
+use crate::disk::pauses::WhenDurable;
 use crate::disk::staged::StagedShare;
 use crate::gate::Gate;
 use crate::link::codec::LinkVersion;
@@ -34,6 +35,7 @@ pub struct Epochs {
     /// Marks that the engine has not answered yet.
     marking: VecDeque<Marking>,
     catching_up: Option<SyncSender<Result<(), MarkError>>>,
+    when_flushed: Vec<WhenDurable>,
 }
 
 impl Epochs {
@@ -44,6 +46,7 @@ impl Epochs {
             staged: StagedShare::new(gate),
             marking: VecDeque::new(),
             catching_up: None,
+            when_flushed: Vec::new(),
         }
     }
 
@@ -112,6 +115,19 @@ impl Thread {
     pub fn caught_up(&mut self, ok: bool) {
         if let Some(answer) = self.epochs.catching_up.take() {
             let _ = answer.try_send(if ok { Ok(()) } else { Err(MarkError::NotInStep) });
+        }
+    }
+
+    pub fn flush_epochs(&mut self, then: WhenDurable) {
+        self.tell_replica(ReplicaInput::FlushEpochs);
+        self.epochs.when_flushed.push(then);
+    }
+
+    /// A replica keeps its role until it has applied everything.
+    pub fn tell_of_flushed_epochs(&mut self) {
+        if !matches!(&self.engine, Engine::Replica(replica) if replica.is_applying()) {
+            let ok = !self.engine.local().is_failed();
+            self.epochs.when_flushed.drain(..).for_each(|then| then(ok));
         }
     }
 

@@ -175,6 +175,7 @@ impl Thread {
             self.pump_link()?;
             self.write_inline()?;
             self.tend_pause();
+            self.tell_of_flushed_epochs();
             if !self.actions.is_empty() {
                 // A send that failed has told the engine something.
                 continue;
@@ -268,6 +269,7 @@ impl Thread {
             Command::NothingProposed(generation) => self.roles.note_nothing_proposed(generation),
             Command::ApplyEpoch { session, epoch } => self.tell_replica(ReplicaInput::ApplyEpoch { session, epoch }),
             Command::DiscardEpochs => self.tell_replica(ReplicaInput::DiscardEpochs),
+            Command::FlushEpochs(then) => self.flush_epochs(then),
             Command::Hold(held) => self.hold(held),
             Command::Snapshot { mark, on, during, marked } => self.mark_snapshot(mark, on, during, marked),
             Command::Release => self.coordinate(Input::Release),
