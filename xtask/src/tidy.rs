@@ -89,7 +89,9 @@ fn check_functions(code: &[&str], name: &str, complaints: &mut Vec<String>) {
         let trimmed = line.trim_start();
         let indent = line.len() - trimmed.len();
         let head = trimmed.split('(').next().unwrap_or_default();
-        let is_function = head.split_whitespace().any(|word| word == "fn") && !trimmed.starts_with("//");
+        // The type of a pointer to a function has no name after `fn`.
+        let has_name = head.split_whitespace().skip_while(|word| *word != "fn").nth(1).is_some();
+        let is_function = has_name && !trimmed.starts_with("//");
         if !is_function || line.ends_with(';') || line.ends_with('}') {
             continue;
         }
