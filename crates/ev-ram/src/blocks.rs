@@ -123,6 +123,7 @@ pub struct GuestMemory {
     /// Where the board is, and the mapping whose writes it names.
     log: Option<(MemoryFile, Addresses)>,
     fast_queues: u32,
+    pause_socket: Option<i32>,
 }
 
 impl GuestMemory {
@@ -146,7 +147,9 @@ impl GuestMemory {
         let (blocks, addresses) = (Vec::new(), Vec::new());
         let fast_queues = report.iter().map(|line| if let Line::Queues(count) = line { *count } else { 0 }).max();
         let fast_queues = fast_queues.unwrap_or(0);
-        let mut memory = Self { blocks, addresses, state_file, state_path, clock_file, log: None, fast_queues };
+        let pause_socket = report.iter().find_map(|line| if let Line::Pauses(fd) = line { Some(*fd) } else { None });
+        let mut memory =
+            Self { blocks, addresses, state_file, state_path, clock_file, log: None, fast_queues, pause_socket };
         memory.add_main(ram, &main)?;
         if let Some(index) = main.iter().position(|mapping| mapping.is_logged) {
             memory.log = Some((named(BOARD_FILE_NAME)?.clone(), memory.addresses.remove(index)));
@@ -216,6 +219,12 @@ impl GuestMemory {
     #[must_use]
     pub fn fast_queues(&self) -> u32 {
         self.fast_queues
+    }
+
+    /// The number of QEMU's descriptor through which it takes orders for pauses, if it does.
+    #[must_use]
+    pub fn pause_socket(&self) -> Option<i32> {
+        self.pause_socket
     }
 
     /// The file into which QEMU saves the state of its devices.
@@ -354,7 +363,7 @@ fn tracked_mappings(report: &[Line]) -> Result<Vec<ReportedMapping>, TrackError>
     for line in report {
         match line {
             Line::Loaded => loaded = true,
-            Line::Queues(_) => {}
+            Line::Queues(_) | Line::Pauses(_) => {}
             Line::Failed { step, errno } => {
                 let source = io::Error::from_raw_os_error(*errno);
                 return Err(TrackError::Unsupported { step: step.clone(), source });

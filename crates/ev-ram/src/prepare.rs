@@ -7,6 +7,7 @@ use std::os::fd::{AsRawFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
+use rustix::net::{AddressFamily, SocketFlags, SocketType, socketpair};
 
 use super::file::RamFile;
 use super::{board, sys};
@@ -50,8 +51,8 @@ pub enum OtherBlocks {
 /// What the library may do in this QEMU, besides tracking.
 #[derive(Debug, Clone, Copy)]
 pub struct Offers {
-    /// Save virtio queues in one step. The library must know this version of QEMU.
-    pub fast_queues: bool,
+    /// Save virtio queues in one step, and take orders for pauses. The library must know this version of QEMU.
+    pub is_known: bool,
     /// Pass on KVM's log of written pages.
     pub kvm_log: bool,
 }
@@ -72,7 +73,7 @@ pub struct Prepared {
 pub fn prepare(
     memory: &TrackedMemory,
     others: OtherBlocks,
-    Offers { fast_queues, kvm_log }: Offers,
+    Offers { is_known, kvm_log }: Offers,
     inherited: &mut Vec<OwnedFd>,
 ) -> Result<Prepared, (PathBuf, io::Error)> {
     let in_memory = |error| (PathBuf::from("(memory file)"), error);
@@ -82,7 +83,7 @@ pub fn prepare(
         number
     };
     let ram = keep(memory.file.duplicate().map_err(in_memory)?);
-    keep(sys::memory_file(STATE_FILE_NAME).map_err(in_memory)?);
+    let state = keep(sys::memory_file(STATE_FILE_NAME).map_err(in_memory)?);
     let report = sys::memory_file(REPORT_FILE_NAME).map_err(in_memory)?;
     rustix::fs::fcntl_setfl(&report, OFlags::APPEND).map_err(|error| in_memory(error.into()))?;
     let report = keep(report);
@@ -96,8 +97,10 @@ pub fn prepare(
     let id = memory.file.id();
     let mut told = format!("1 report={report} clock={clock} others={others} ram={}:{}", id.device, id.inode);
     let mut offers = Vec::new();
-    if fast_queues {
-        offers.push("queues=fast".to_owned());
+    if is_known {
+        let (inner, outer) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)
+            .map_err(|error| (PathBuf::from("(socket)"), error.into()))?;
+        offers.push(format!("queues=fast pauses={},{},{state}", keep(inner), keep(outer)));
     }
     if kvm_log {
         offers.push(format!("board={}", keep(board::create(memory.file.bytes()).map_err(in_memory)?)));

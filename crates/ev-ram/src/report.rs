@@ -22,6 +22,8 @@ pub(crate) enum Line {
     Loaded,
     /// How many kinds of virtio queues QEMU saves in one step.
     Queues(u32),
+    /// The number of QEMU's descriptor through which it takes orders for pauses.
+    Pauses(i32),
     Failed {
         step: String,
         errno: i32,
@@ -52,6 +54,7 @@ pub(crate) fn parse(line: &str) -> Option<Line> {
             Some(Line::Failed { step: step.to_owned(), errno: errno.parse().ok()? })
         }
         "queues" => rest.parse().ok().map(Line::Queues),
+        "pauses" => rest.parse().ok().map(Line::Pauses),
         "tracked" | "logged" => {
             let (numbers, name) = numbers::<5>(rest)?;
             Some(Line::Tracked(ReportedMapping { is_logged: kind == "logged", ..mapping(numbers, name)? }))
@@ -106,6 +109,7 @@ mod tests {
             is_logged: false,
         };
         assert_eq!(parse("1 queues 2"), Some(Line::Queues(2)));
+        assert_eq!(parse("1 pauses 17"), Some(Line::Pauses(17)));
         assert_eq!(
             parse("1 logged 1 77 139637976727552 16777216 0 /memfd:vga.vram (deleted)"),
             Some(Line::Tracked(ReportedMapping { is_logged: true, ..mapping.clone() }))

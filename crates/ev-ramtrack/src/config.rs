@@ -11,10 +11,11 @@
 //!   with `-machine aux-ram-share=on`.
 //! - `ram`: a file of guest memory, by its `st_dev` and `st_ino` in decimal digits.
 //!
-//! `EVENKEEL_RAMTRACK_OFFERS=queues=fast board=FD` has what a library may ignore. So an earlier library still works after a downgrade.
+//! `EVENKEEL_RAMTRACK_OFFERS=queues=fast board=FD pauses=FD,FD,FD` has what a library may ignore. So an earlier library still works after a downgrade.
 //!
 //! - `queues`: this version of QEMU has the tables that `queues.rs` knows. Left out: they stay as they are.
 //! - `board`: inherited descriptor of the file of `log/board.rs`. Left out: KVM's dirty log is not used.
+//! - `pauses`: this version of QEMU has the functions that `pause/` knows. The inherited descriptors are those of [`PauseFiles`].
 
 use crate::sys::FileId;
 
@@ -29,11 +30,30 @@ pub(crate) enum Others {
     Leave,
 }
 
+/// What direct calls need.
+#[derive(Clone, Copy)]
+pub(crate) struct PauseFiles {
+    /// The socket on which orders arrive.
+    pub inner: i32,
+    /// Its other end. QEMU keeps it for `ev-am`, which can be replaced.
+    pub outer: i32,
+    /// The file for the device state.
+    pub state: i32,
+}
+
+impl PauseFiles {
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text.split(',').map(|number| number.parse().ok());
+        Some(Self { inner: numbers.next()??, outer: numbers.next()??, state: numbers.next()?? })
+    }
+}
+
 pub(crate) struct Config {
     pub report: i32,
     pub clock: Option<i32>,
     pub uffd_device: Option<i32>,
     pub board: Option<i32>,
+    pub pauses: Option<PauseFiles>,
     pub others: Others,
     pub knows_queues: bool,
     files: [Option<FileId>; FILES_MAX],
@@ -50,8 +70,10 @@ impl Config {
         let files = [None; FILES_MAX];
         let board = offers.split(' ').find_map(|word| word.strip_prefix("board=")?.parse().ok());
         let knows_queues = offers.split(' ').any(|word| word == "queues=fast");
+        let pauses = offers.split(' ').find_map(|word| PauseFiles::parse(word.strip_prefix("pauses=")?));
+        let others = Others::Leave;
         let mut config =
-            Self { report: -1, clock: None, uffd_device: None, board, others: Others::Leave, knows_queues, files };
+            Self { report: -1, clock: None, uffd_device: None, board, pauses, others, knows_queues, files };
         for word in words {
             let (name, value) = word.split_once('=')?;
             match name {

@@ -8,7 +8,7 @@ use crate::clock::Clock;
 use crate::config::{Config, Others};
 use crate::report::{self, Mapping, Step, Way};
 use crate::sys::{self, MapCall, PAGE_BYTES};
-use crate::{log, queues, tracked};
+use crate::{log, pause, queues, tracked};
 
 /// A file's name in a report line is cut beyond this.
 const NAME_BYTES_MAX: usize = 128;
@@ -45,6 +45,9 @@ extern "C" fn load() {
     };
     if config.knows_queues {
         report::queues(config.report, queues::speed_up());
+    }
+    if let Some(files) = config.pauses {
+        pause::prepare(files, config.report);
     }
     let made = match config.uffd_device {
         Some(device) => sys::userfaultfd_by_device(device).map_err(|errno| (Step::UserfaultfdDevice, errno)),

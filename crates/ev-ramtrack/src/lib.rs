@@ -12,7 +12,8 @@
 //! madvise: MADV_HUGEPAGE on a tracked mapping is left out: a written huge page that is unmapped leaves no trace
 //! ```
 //!
-//! It also makes QEMU save its devices faster (`queues.rs`), and under KVM it reads KVM's dirty log (`log/`).
+//! It also pauses the guest by direct calls (`pause/`), makes QEMU save its devices faster (`queues.rs`), and under KVM reads KVM's
+//! dirty log (`log/`).
 //!
 //! No panic. No allocation and no lock either, except in calls about guest memory and KVM: the others may come from anywhere.
 
@@ -20,6 +21,7 @@ mod clock;
 mod config;
 mod hooks;
 mod log;
+mod pause;
 mod program;
 mod queues;
 mod report;

@@ -3,6 +3,7 @@
 //! QEMU saves 1,024 queues for each virtio device, whether they are used or not. It interprets a table for each number of each
 //! queue, which is most of a pause. This file finds the entries for these arrays in QEMU's tables, and gives them a function
 //! that reads the same table once. An entry that is not exactly as expected is left alone.
+//! A direct save leaves out the empty queues behind the last one in use (`pause/gaps.rs`).
 //!
 //! The structures are those of `include/migration/vmstate.h`. This file may hold unsafe code, because they are QEMU's memory.
 
@@ -11,6 +12,7 @@ use core::ptr;
 use core::slice::ChunksExactMut;
 use std::sync::OnceLock;
 
+use crate::pause::gaps;
 use crate::program::Program;
 
 const QUEUES: usize = 1_024;
@@ -188,10 +190,12 @@ extern "C" fn put(file: *mut c_void, first: *const u8, queue_bytes: usize, field
     let Some((qemu, plan)) = QEMU.get().and_then(|qemu| Some((qemu, qemu.plan(field)?))) else { return -libc::EINVAL };
     let numbers = &plan.numbers[..plan.count];
     let row_bytes: usize = numbers.iter().map(|number| number.bytes).sum();
+    // SAFETY: `plan` has checked that each number is inside its queue. QEMU itself would read them at this moment.
+    let count = if gaps::has_room() { unsafe { in_use(first, queue_bytes, numbers) } } else { QUEUES };
     // The places of unused numbers stay zero.
     let mut buffer = [0; QUEUES_AT_ONCE * NUMBERS_MAX * size_of::<u64>()];
-    let rows = &mut buffer[..QUEUES_AT_ONCE * row_bytes];
-    for queue in (0..QUEUES).step_by(QUEUES_AT_ONCE) {
+    for queue in (0..count).step_by(QUEUES_AT_ONCE) {
+        let rows = &mut buffer[..QUEUES_AT_ONCE.min(count - queue) * row_bytes];
         let mut place = 0;
         for number in numbers {
             let copy = match number.bytes {
@@ -209,7 +213,32 @@ extern "C" fn put(file: *mut c_void, first: *const u8, queue_bytes: usize, field
         // SAFETY: QEMU has passed the file, and copies the bytes.
         unsafe { (qemu.put_buffer)(file, rows.as_ptr(), rows.len()) };
     }
-    0
+    if count == QUEUES || gaps::note(file, (QUEUES - count) * row_bytes).is_some() { 0 } else { -libc::EINVAL }
+}
+
+/// How many queues there are up to the last one that has a number other than zero.
+///
+/// # Safety
+/// All queues are at `first`, one every `queue_bytes`, and have these numbers.
+unsafe fn in_use(first: *const u8, queue_bytes: usize, numbers: &[Number]) -> usize {
+    static ZEROES: [u8; NUMBERS_MAX * size_of::<u64>()] = [0; _];
+    let places = || numbers.iter().filter_map(|number| number.offset.map(|offset| (offset, offset + number.bytes)));
+    let start = places().map(|(start, _)| start).min().unwrap_or(0);
+    let end = places().map(|(_, end)| end).max().unwrap_or(0);
+    let Some(zeroes) = ZEROES.get(..end - start) else { return QUEUES };
+    let mut count = QUEUES;
+    // SAFETY: the bytes between two numbers of a queue are inside it.
+    while count > 0 && unsafe { is_at(first.wrapping_add((count - 1) * queue_bytes + start), zeroes) } {
+        count -= 1;
+    }
+    count
+}
+
+/// # Safety
+/// As many bytes can be read at the address.
+unsafe fn is_at(address: *const u8, bytes: &[u8]) -> bool {
+    // SAFETY: the caller has promised it.
+    unsafe { libc::memcmp(address.cast(), bytes.as_ptr().cast(), bytes.len()) == 0 }
 }
 
 /// Copies one number of each queue to `place` in its row, with the highest byte first.

@@ -205,6 +205,19 @@ pub(crate) fn write(fd: c_int, bytes: &[u8]) {
     let _ = unsafe { libc::syscall(libc::SYS_write, fd, bytes.as_ptr(), bytes.len()) };
 }
 
+/// One message, without waiting. Returns its length; what does not fit is lost.
+pub(crate) fn receive(socket: c_int, room: &mut [u8]) -> Result<usize, Errno> {
+    // SAFETY: the pointer and length are those of a live slice.
+    let length = unsafe { libc::recv(socket, room.as_mut_ptr().cast(), room.len(), libc::MSG_DONTWAIT) };
+    usize::try_from(length).map_err(|_| errno())
+}
+
+/// One message, without waiting. It is lost if nobody has read the earlier ones.
+pub(crate) fn send(socket: c_int, bytes: &[u8]) {
+    // SAFETY: the pointer and length are those of a live slice.
+    unsafe { libc::send(socket, bytes.as_ptr().cast(), bytes.len(), libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL) };
+}
+
 pub(crate) fn file_id(fd: c_int) -> Option<FileId> {
     let mut status = core::mem::MaybeUninit::<libc::stat>::uninit();
     // SAFETY: the pointer is to room for one `stat`.

@@ -32,9 +32,9 @@ use crate::user::{QemuUser, User, UserError};
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// The first version with `-machine aux-ram-share`.
 const SHARES_OTHER_BLOCKS: Version = Version { major: 10, minor: 0, micro: 0 };
-/// The versions of QEMU whose tables `ev-ramtrack/src/queues.rs` knows, without their last number. Read a later one's
-/// `migration/vmstate.c` before you add it.
-const KNOWN_QUEUES: std::ops::RangeInclusive<(u32, u32)> = (7, 2)..=(10, 0);
+/// The versions of QEMU whose tables and functions `ev-ramtrack` knows, without their last number. Before you add a later one, compare
+/// its `migration/vmstate.c` with `queues.rs` there, and its `system/cpus.c` with `pause/qemu.rs`.
+const KNOWN_TO_LIBRARY: std::ops::RangeInclusive<(u32, u32)> = (7, 2)..=(10, 0);
 /// [`is_locked`] holds the lock of `qemu.pid` for an instant, so a start tries it this often, with this pause.
 const LOCK_ATTEMPTS: u32 = 50;
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
@@ -129,7 +129,7 @@ pub(crate) fn launch(
     } else if let Memory::Tracked(memory) = &spec.memory {
         let others = if version >= SHARES_OTHER_BLOCKS { OtherBlocks::Shared } else { OtherBlocks::Private };
         let offers = Offers {
-            fast_queues: KNOWN_QUEUES.contains(&(version.major, version.minor)),
+            is_known: KNOWN_TO_LIBRARY.contains(&(version.major, version.minor)),
             kvm_log: *accelerator == Accelerator::Kvm,
         };
         let prepared = prepare(memory, others, offers, &mut inherited).map_err(|(path, source)| StartError::File {
