@@ -1,6 +1,6 @@
 //! Measures how long a guest (TCG, 2 vCPUs) stands still for a checkpoint. One JSON object a line on standard output.
 //!
-//! `pause [--qemu10] [--checkpoints N] GIB/TOUCHED_MIB/DIRTY_PAGES[/DISKS] …`: memory size, memory that the guest has written at
+//! `pause [--qemu10] [--qmp] [--checkpoints N] GIB/TOUCHED_MIB/DIRTY_PAGES[/DISKS] …`: memory size, memory that the guest has written at
 //! least once, pages that it writes in each epoch of 50 ms, and idle disks.
 
 #[allow(dead_code, reason = "the tests use the rest")]
@@ -9,8 +9,9 @@ mod support;
 
 use std::time::{Duration, Instant};
 
-use ev_vm::checkpoint::{Capture, Checkpoint};
+use ev_vm::checkpoint::{Checkpoint, PauseWay};
 use ev_vm::{Guest, Qemu};
+use support::checkpoints::capture_by;
 use support::tracked::{machines, nothing_else, tiny, until_said};
 use support::{Ending, Folders, tcg};
 
@@ -33,6 +34,8 @@ struct Case {
 async fn main() {
     let mut arguments: Vec<String> = std::env::args().skip(1).collect();
     let newest = arguments.iter().position(|argument| argument == "--qemu10").map(|at| arguments.remove(at));
+    let by_qmp = arguments.iter().position(|argument| argument == "--qmp").map(|at| arguments.remove(at));
+    let way = if by_qmp.is_some() { PauseWay::Qmp } else { PauseWay::Direct };
     let mut checkpoints = 200;
     if let Some(at) = arguments.iter().position(|argument| argument == "--checkpoints") {
         arguments.remove(at);
@@ -46,11 +49,11 @@ async fn main() {
         let qemu = qemu.clone();
         let case = Case { gib, touched_mib, dirty_pages, disks: numbers.get(3).copied().unwrap_or(0) };
         // A task of its own, as in the product: the main one would be woken from another thread each time.
-        tokio::spawn(async move { measure(&qemu, machine, &case, checkpoints).await }).await.unwrap();
+        tokio::spawn(async move { measure(&qemu, machine, way, &case, checkpoints).await }).await.unwrap();
     }
 }
 
-async fn measure(qemu: &Qemu, machine: &str, case: &Case, checkpoints: usize) {
+async fn measure(qemu: &Qemu, machine: &str, way: PauseWay, case: &Case, checkpoints: usize) {
     let folders = Folders::new();
     let mut parameters = String::new();
     if case.touched_mib > 0 {
@@ -63,7 +66,7 @@ async fn measure(qemu: &Qemu, machine: &str, case: &Case, checkpoints: usize) {
     let _servers = folders.add_disks(&mut spec, usize::try_from(case.disks).unwrap()).await;
     let guest = Ending(Guest::start(qemu, &tcg(), &spec).await.unwrap());
     until_said(&folders, "ready on port").await;
-    let mut capture = Capture::start(&guest, threads()).unwrap();
+    let mut capture = capture_by(way, &guest, threads());
     let mut epoch = capture.buffer().unwrap();
     let mut taken = Vec::new();
     let mut precopied = Vec::new();

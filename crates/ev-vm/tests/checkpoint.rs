@@ -13,7 +13,7 @@ use ev_vm::ram::PartlyDone;
 use ev_vm::{EventKind, Guest, GuestSpec, Qemu, QmpError, RunState};
 use tokio::time::timeout;
 
-use crate::support::checkpoints::{attempted, is_late, kept, taken, taken_first};
+use crate::support::checkpoints::{attempted, capture_by, is_late, kept, taken, taken_first, ways};
 use crate::support::tracked::{
     Image, apply, copy_all, machines, nothing_else, round, running_tiny, said, tiny, tracked, until_said,
 };
@@ -25,7 +25,7 @@ const THREADS: usize = 2;
 /// The guest writes and verifies its memory all the time; it must go on exactly at its last checkpoint.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guest_continues_in_a_second_qemu_at_its_last_checkpoint() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let (first, second) = (Folders::new(), Folders::new());
         let spec = tiny(&first, machine, 256, "ev.memory=48");
         let guest = Ending(Guest::start(&qemu, &tcg(), &spec).await.unwrap());
@@ -37,7 +37,7 @@ async fn a_guest_continues_in_a_second_qemu_at_its_last_checkpoint() {
         let standby = Standby::prepare(&qemu, &tcg(), &waiting).await.unwrap();
         let ending = Ending(standby.guest().clone());
         let begin = || {
-            let capture = Capture::start(&guest, THREADS).unwrap();
+            let capture = capture_by(way, &guest, THREADS);
             copy_all(capture.tracker().memory(), standby.memory());
             let epoch = capture.buffer().unwrap();
             (capture, epoch)
@@ -77,7 +77,7 @@ async fn a_guest_continues_in_a_second_qemu_at_its_last_checkpoint() {
         let before = [0, 1].map(|thread| round(&said(&first), thread));
 
         let (guest, times) = standby.resume(&device_state).await.unwrap();
-        eprintln!("{machine}: continued: {times:?}, {} bytes of device state", device_state.len());
+        eprintln!("{machine}, {way:?}: continued: {times:?}, {} bytes of device state", device_state.len());
         until("both threads' next rounds", || {
             let said = said(&second);
             (0..2).all(|thread| round(&said, thread) > before[thread] + 3)
@@ -91,7 +91,7 @@ async fn a_guest_continues_in_a_second_qemu_at_its_last_checkpoint() {
 /// With a disk, a NIC and the firmware's memory: what a device does after the takeover works too.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_continued_guest_uses_its_disk_and_its_serial_port() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let (first, second) = (Folders::new(), Folders::new());
         let _disk = DiskServer::start(&first.boot_disk(), &first.paths.nbd(0)).await;
         let _copy = DiskServer::start(&second.boot_disk(), &second.paths.nbd(0)).await;
@@ -102,7 +102,7 @@ async fn a_continued_guest_uses_its_disk_and_its_serial_port() {
         waiting.memory = tracked(waiting.memory_mib);
         let standby = Standby::prepare(&qemu, &tcg(), &waiting).await.unwrap();
         let _ending = Ending(standby.guest().clone());
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
         copy_all(capture.tracker().memory(), standby.memory());
         let epoch = taken_first(&mut capture).await.epoch;
         apply(&epoch.pages, standby.memory());
@@ -116,7 +116,7 @@ async fn a_continued_guest_uses_its_disk_and_its_serial_port() {
         let statistics = guest.qmp().await.unwrap().disk_statistics(0).await.unwrap();
         assert_eq!(statistics.write_bytes, 512);
         // It can be protected anew at once.
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
         taken_first(&mut capture).await;
     }
 }
@@ -162,11 +162,11 @@ async fn a_takeover_keeps_uefi_variables_that_changed_after_the_standby_was_prep
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guest_that_stands_still_is_left_so_and_one_that_is_gone_is_told() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let guest = Ending(Guest::start(&qemu, &tcg(), &tiny(&folders, machine, 128, "")).await.unwrap());
         let qmp = guest.qmp().await.unwrap();
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
         let mut epoch = taken_first(&mut capture).await.epoch;
         assert_eq!(qmp.status().await.unwrap(), RunState::Running);
 
@@ -196,13 +196,13 @@ async fn a_guest_that_stands_still_is_left_so_and_one_that_is_gone_is_told() {
 /// that: the same buffer gives a whole checkpoint later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_does_not_answer_delays_the_checkpoint_and_loses_no_page() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let disk = DiskServer::start(&folders.boot_disk(), &folders.paths.nbd(0)).await;
         let mut spec = folders.spec(machine);
         spec.memory = tracked(spec.memory_mib);
         let (guest, mut serial) = heard(&qemu, spec, "READY\n").await;
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
         let image = Image::of(capture.tracker().memory());
         let mut epoch = capture.buffer().unwrap();
 
@@ -226,13 +226,13 @@ async fn a_disk_that_does_not_answer_delays_the_checkpoint_and_loses_no_page() {
 /// The session ends when a pause fails, and QEMU may then still wait for its disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_guest_that_stops_only_after_the_capture_has_ended_continues() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let disk = DiskServer::start(&folders.boot_disk(), &folders.paths.nbd(0)).await;
         let mut spec = folders.spec(machine);
         spec.memory = tracked(spec.memory_mib);
         let (guest, mut serial) = heard(&qemu, spec, "READY\n").await;
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
 
         disk.freeze();
         serial.send("r").await;
@@ -247,7 +247,7 @@ async fn a_guest_that_stops_only_after_the_capture_has_ended_continues() {
         tokio::time::sleep(Duration::from_millis(500)).await;
         disk.thaw();
         serial.expect("a").await;
-        Capture::start(&guest, THREADS).unwrap().brake(Duration::ZERO).await.unwrap();
+        capture_by(way, &guest, THREADS).brake(Duration::ZERO).await.unwrap();
     }
 }
 
@@ -256,10 +256,10 @@ async fn a_guest_that_stops_only_after_the_capture_has_ended_continues() {
 async fn a_guest_that_rests_is_not_looked_through_in_the_pause_and_no_page_is_missed() {
     // Each guest wakes up now and then, one far more often. The other one rests only once it has set up all its devices.
     for (parameters, sign, rests) in [("ev.dirty=50/100", "ready", true), ("ev.dirty=2000/3", "dirties", false)] {
-        for (qemu, machine) in machines() {
+        for (qemu, machine, way) in ways() {
             let folders = Folders::new();
             let guest = running_tiny(&folders, &qemu, machine, parameters, sign).await;
-            let mut capture = Capture::start(&guest, THREADS).unwrap();
+            let mut capture = capture_by(way, &guest, THREADS);
             let memory = Arc::clone(capture.tracker().memory());
             let mut image = Image::of(&memory);
             let stood = Arc::new(Mutex::new(None));
@@ -279,9 +279,12 @@ async fn a_guest_that_rests_is_not_looked_through_in_the_pause_and_no_page_is_mi
                 epoch = taken.epoch;
             }
             if rests {
-                assert!(looked < CHECKPOINTS / 2, "{machine}: looked through in {looked} of {CHECKPOINTS} pauses");
+                assert!(
+                    looked < CHECKPOINTS / 2,
+                    "{machine}, {way:?}: looked through in {looked} of {CHECKPOINTS} pauses"
+                );
             } else {
-                assert!(looked > 0, "{machine}: this guest writes so often that it must be seen");
+                assert!(looked > 0, "{machine}, {way:?}: this guest writes so often that it must be seen");
             }
         }
     }
@@ -291,11 +294,11 @@ async fn a_guest_that_rests_is_not_looked_through_in_the_pause_and_no_page_is_mi
 #[tokio::test(flavor = "multi_thread")]
 async fn what_can_not_be_copied_in_time_is_left_for_the_next_attempt_and_no_page_is_lost() {
     const ATTEMPTS: u64 = 5;
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let guest = running_tiny(&folders, &qemu, machine, "ev.memory=16", "memory 0 round").await;
         let qmp = guest.qmp().await.unwrap();
-        let mut capture = Capture::start(&guest, THREADS).unwrap();
+        let mut capture = capture_by(way, &guest, THREADS);
         let image = Image::of(capture.tracker().memory());
         let mut epoch = capture.buffer().unwrap();
         let marks = Arc::new(AtomicU64::new(0));

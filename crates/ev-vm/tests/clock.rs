@@ -7,11 +7,11 @@ mod preloaded;
 
 use std::time::{Duration, Instant};
 
-use ev_vm::checkpoint::{Capture, Checkpoint, Standby};
+use ev_vm::checkpoint::{Checkpoint, PauseWay, Standby};
 use ev_vm::{Accelerator, Guest, GuestSpec, Qemu};
 use preloaded::Clock;
 
-use crate::support::checkpoints::taken;
+use crate::support::checkpoints::{capture_by, taken};
 use crate::support::tracked::{apply, copy_all, machines, tracked};
 use crate::support::{Ending, Folders, assemble, tcg, with_kvm};
 
@@ -116,7 +116,7 @@ async fn measure(
 ) -> [Duration; 2] {
     let mut folders = Folders::new();
     let mut guest = Ending(Guest::start(qemu, accelerator, &spec(&folders)).await.unwrap());
-    let mut capture = Capture::start(&guest, 2).unwrap();
+    let mut capture = capture_by(PauseWay::Direct, &guest, 2);
     let buffer = capture.buffer().unwrap();
     let first = taken(&mut capture, buffer).await;
     let begin = (place.read(&first.epoch.device_state), first.stopped_at);
@@ -144,7 +144,7 @@ async fn measure(
         standby.memory().set_checkpoint_time(boot_time(checkpoint.stopped_at)).unwrap();
         standby.resume(&checkpoint.epoch.device_state).await.unwrap();
         (guest, folders) = (ending, next);
-        capture = Capture::start(&guest, 2).unwrap();
+        capture = capture_by(PauseWay::Direct, &guest, 2);
         let buffer = capture.buffer().unwrap();
         last = taken(&mut capture, buffer).await;
     }

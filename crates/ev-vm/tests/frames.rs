@@ -4,10 +4,8 @@ use std::io::Read;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use ev_vm::checkpoint::Capture;
-
-use crate::support::checkpoints::taken;
-use crate::support::tracked::{machines, running_tiny};
+use crate::support::checkpoints::{capture_by, taken, ways};
+use crate::support::tracked::running_tiny;
 use crate::support::{Folders, patience};
 
 /// Ethernet, IP and UDP.
@@ -29,14 +27,14 @@ fn next(socket: &mut UnixStream) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_datagram_is_lost_at_a_checkpoint_while_hundreds_wait() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let parameters = "ev.address=10.0.0.2/24 ev.datagrams=10.0.0.255:9";
         let guest = running_tiny(&folders, &qemu, machine, parameters, "ready on port").await;
         let mut socket = UnixStream::connect(folders.paths.nic(0)).unwrap();
         socket.set_read_timeout(Some(patience())).unwrap();
         let first = next(&mut socket);
-        let mut capture = Capture::start(&guest, 1).unwrap();
+        let mut capture = capture_by(way, &guest, 1);
         let mut epoch = capture.buffer().unwrap();
         // A socket of the usual size takes about 90.
         let waiting = |socket: &UnixStream| rustix::io::ioctl_fionread(socket).unwrap() / 1_446;
@@ -49,7 +47,7 @@ async fn no_datagram_is_lost_at_a_checkpoint_while_hundreds_wait() {
             }
         }
         for number in first + 1..first + 1_000 {
-            assert_eq!(next(&mut socket), number, "{machine}");
+            assert_eq!(next(&mut socket), number, "{machine}, {way:?}");
         }
     }
 }

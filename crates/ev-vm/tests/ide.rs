@@ -2,10 +2,9 @@
 
 use ev_types::vm::{DiskBus, Extras};
 use ev_vm::Guest;
-use ev_vm::checkpoint::Capture;
 
-use crate::support::checkpoints::taken;
-use crate::support::tracked::{machines, said, tracked, until_said};
+use crate::support::checkpoints::{capture_by, taken, ways};
+use crate::support::tracked::{said, tracked, until_said};
 use crate::support::{DiskServer, Ending, Folders, assemble, tcg, until};
 
 /// The part of a device state that makes QEMU repeat a command.
@@ -13,7 +12,7 @@ const REPEAT: &[u8] = b"ide_bus/error";
 
 #[tokio::test]
 async fn no_checkpoint_makes_qemu_repeat_a_command() {
-    for (qemu, machine) in machines() {
+    for (qemu, machine, way) in ways() {
         let folders = Folders::new();
         let (disk, mut bytes) = (folders.boot_disk(), assemble(&folders.paths.state_dir, "ide_writer.s", "0x7c00"));
         bytes.resize(1 << 20, 0);
@@ -25,7 +24,7 @@ async fn no_checkpoint_makes_qemu_repeat_a_command() {
         let guest = Ending(Guest::start(&qemu, &tcg(), &spec).await.unwrap());
         until_said(&folders, "ww").await;
 
-        let mut capture = Capture::start(&guest, 1).unwrap();
+        let mut capture = capture_by(way, &guest, 1);
         let (mut epoch, mut repeats) = (capture.buffer().unwrap(), 0);
         for _ in 0..1000 {
             epoch = taken(&mut capture, epoch).await.epoch;
@@ -35,6 +34,6 @@ async fn no_checkpoint_makes_qemu_repeat_a_command() {
         let before = said(&folders).len();
         until("the guest writes on", || said(&folders).len() > before).await;
         let wrong = said(&folders).split_once("ww").unwrap().1.matches('E').count();
-        assert_eq!((repeats, wrong), (0, 0), "{machine}");
+        assert_eq!((repeats, wrong), (0, 0), "{machine}, {way:?}");
     }
 }

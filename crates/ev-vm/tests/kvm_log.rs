@@ -1,10 +1,10 @@
 //! Under KVM, the processors' writes come from KVM's log, and the devices' from a few page tables.
 
-use ev_vm::checkpoint::{Capture, EpochBuffer};
+use ev_vm::checkpoint::{Capture, EpochBuffer, PauseWay};
 use ev_vm::ram::{PAGE_BYTES, PageNumber, RamTracker, Staging, Tracking};
 use ev_vm::{Accelerator, Guest, StartState};
 
-use crate::support::checkpoints::taken;
+use crate::support::checkpoints::{capture_by, taken};
 use crate::support::firmware::{Writing, rounds, without_devices};
 use crate::support::tracked::{Image, machines, said, tracked, until_said};
 use crate::support::{Ending, Folders, until, with_kvm};
@@ -49,7 +49,7 @@ fn under_kvm_the_page_tables_of_devices_are_freed_and_none_of_their_writes_is_mi
             let folders = Folders::new();
             let (guest, memory) = WRITING.start(&folders, &qemu, without_devices(&folders, machine, 1_024)).await;
             until("a round", || rounds(&memory) > 0).await;
-            let mut capture = Capture::start(&guest, 2).unwrap();
+            let mut capture = capture_by(PauseWay::Direct, &guest, 2);
             assert_eq!(capture.tracker().tracking(), Tracking::KvmLog, "this host can swap or reclaim memory");
             let (mut image, mut epoch) = (Image::of(&memory), capture.buffer().unwrap());
             let tables_kib = kib(&guest, "status", "VmPTE:");
@@ -148,7 +148,7 @@ fn under_kvm_a_guest_reads_its_disk_during_checkpoints_and_after_them() {
                 let before = said(&folders).len();
                 until("further reads", || said(&folders).len() > before + 1).await;
             };
-            let mut capture = Capture::start(&guest, 2).unwrap();
+            let mut capture = capture_by(PauseWay::Direct, &guest, 2);
             let (mut image, mut epoch) = (Image::of(capture.tracker().memory()), capture.buffer().unwrap());
             for _ in 0..10 {
                 (epoch, _) = into_image(&mut capture, epoch, &mut image).await;

@@ -3,6 +3,7 @@
 mod boot_order;
 mod checkpoint;
 mod clock;
+mod direct;
 mod ends;
 mod frames;
 mod guest;

@@ -3,11 +3,11 @@
 //! ```text
 //! precopy … precopy    while the guest runs: pages written up to now are copied, and looked for anew
 //! checkpoint:
-//!   QMP ► stop
-//!   QMP ◄ stopped            ─► most of a pass: looks for what was written, while all of QEMU sleeps
-//!   QMP ► xen-save-devices-state ─► copies it, and the rest of the pass, while QEMU saves its devices
-//!   QMP ◄ saved              ─► last pass, if QEMU may have written meanwhile; the device state is read
-//!   QMP ► cont               ─► the pause is over
+//!   QEMU ► stop
+//!   QEMU ◄ stopped  ─► most of a pass: looks for what was written, while all of QEMU sleeps
+//!   QEMU ► save     ─► copies it, and the rest of the pass, while QEMU saves its devices
+//!   QEMU ◄ saved    ─► last pass, if QEMU may have written meanwhile
+//!   QEMU ► resume   ─► the pause is over; the device state is read
 //! ```
 //!
 //! All of it happens on a thread of its own, which ends what it has begun: a caller that gives up leaves the guest
@@ -16,14 +16,16 @@
 
 use std::fmt;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 
-use super::pause::{CONNECT_TIME_MAX, Checkpointer};
+use super::calls::Calls;
+use super::commands::Commands;
+use super::control::PauseWay;
+use super::pause::Checkpointer;
 use super::stream::StateError;
 use crate::guest::Guest;
 use crate::qmp::{DirectQmp, QmpError, RunState};
@@ -111,7 +113,7 @@ pub struct PauseTimes {
     pub copied: Duration,
     pub devices_saved: Duration,
     pub last_pass: Duration,
-    /// QEMU said that the guest runs: the whole pause, and a little more.
+    /// QEMU said that the guest runs: the whole pause, and a little more. A direct pause takes its last step from the one before.
     pub running: Duration,
 }
 
@@ -164,10 +166,12 @@ enum Request {
 /// Takes checkpoints of one guest. Nobody else may stop it or let it go on meanwhile.
 #[derive(Debug)]
 pub struct Capture {
-    requests: SyncSender<Request>,
+    requests: SyncSender<(PauseWay, Request)>,
     tracker: Arc<RamTracker>,
     threads: usize,
     afterwards: Afterwards,
+    takes_calls: bool,
+    way: PauseWay,
 }
 
 impl Capture {
@@ -181,15 +185,26 @@ impl Capture {
         if let Err(error) = super::sockets::enlarge(guest.pid()) {
             tracing::warn!(%error, "could not enlarge QEMU's network buffers; a checkpoint can drop frames of the guest");
         }
-        let connect = |path: PathBuf| DirectQmp::connect(&path, CONNECT_TIME_MAX);
-        let (qmp, save) = (connect(guest.paths().checkpoint_qmp())?, connect(guest.paths().save_qmp())?);
-        let checkpointer = Checkpointer::new(qmp, save, Arc::clone(&tracker))?;
+        let commands = Commands::connect(guest, tracker.memory())?;
+        let calls = tracker.memory().pause_socket().and_then(|socket| {
+            let calls = Calls::open(guest.pid(), socket);
+            calls.inspect_err(|error| tracing::warn!(%error, "could not get QEMU's socket for direct pauses")).ok()
+        });
+        let takes_calls = calls.is_some();
+        let checkpointer = Checkpointer::new(commands, calls, Arc::clone(&tracker));
         let (requests, receiver) = sync_channel(REQUESTS_QUEUED_MAX);
         std::thread::Builder::new()
             .name("checkpoint".to_owned())
             .spawn(move || serve(checkpointer, &receiver))
             .map_err(|source| CaptureError::Room { source })?;
-        Ok(Self { requests, tracker, threads, afterwards: Afterwards::Runs })
+        Ok(Self { requests, tracker, threads, afterwards: Afterwards::Runs, takes_calls, way: PauseWay::Qmp })
+    }
+
+    /// Chooses how later pauses are made, and returns the way that they will take. At first that is QMP, and it stays so if this QEMU
+    /// takes no direct calls. Ask for them only if its [`super::Build`] has passed the self-test.
+    pub fn set_way(&mut self, wanted: PauseWay) -> PauseWay {
+        self.way = if self.takes_calls { wanted } else { PauseWay::Qmp };
+        self.way
     }
 
     /// The memory, for its layout and for copying it as a whole.
@@ -265,6 +280,7 @@ impl Capture {
     }
 
     /// The next checkpoint that is taken leaves the guest stopped, also when this capture is dropped. The caller must resume or end it.
+    /// That pause flushes the guest's disks.
     pub fn make_next_the_last(&mut self) {
         self.afterwards = Afterwards::StaysStopped;
     }
@@ -272,14 +288,17 @@ impl Capture {
     /// `None`: the thread is gone, or still busy with what nobody waits for.
     async fn ask<T, E>(&self, request: impl FnOnce(Answer<T, E>) -> Request) -> Option<Result<T, E>> {
         let (answer, answered) = oneshot::channel();
-        self.requests.try_send(request(answer)).ok()?;
+        let way = if self.afterwards == Afterwards::Runs { self.way } else { PauseWay::Qmp };
+        self.requests.try_send((way, request(answer))).ok()?;
         answered.await.ok()
     }
 }
 
-fn serve(mut checkpointer: Checkpointer, requests: &Receiver<Request>) {
+fn serve(mut checkpointer: Checkpointer, requests: &Receiver<(PauseWay, Request)>) {
     DirectQmp::prepare_thread();
-    while let Ok(request) = requests.recv() {
+    while let Ok((way, request)) = requests.recv() {
+        checkpointer.set_way(way);
+        let pauses = !matches!(request, Request::Around(..) | Request::Precopy(..));
         let heard = match request {
             Request::Around(around, answer) => {
                 checkpointer.set_around(around);
@@ -305,8 +324,10 @@ fn serve(mut checkpointer: Checkpointer, requests: &Receiver<Request>) {
         if !heard {
             checkpointer.lost();
         }
+        if pauses {
+            // The next pause meets an error again.
+            let _ = checkpointer.be_ready();
+        }
     }
-    if let Some(cont) = checkpointer.end() {
-        cont.wait();
-    }
+    checkpointer.into_commands().end();
 }

@@ -1,20 +1,20 @@
 //! What the capture's thread does: passes, and the pause. One owner, no lock; it blocks.
 
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ev_failpoint::{Step, reach, takes};
-use serde_json::Value;
 
+use super::calls::Calls;
 use super::capture::{
     Afterwards, AroundPause, AtStop, CaptureError, Checkpoint, EpochBuffer, NotTaken, PAUSE_TIME_MAX, PauseTimes,
 };
+use super::commands::Commands;
+use super::control::{Control, PauseWay, Stop};
 use super::ide;
-use super::saving::Saving;
-use super::stream::{DEVICE_STATE_BYTES_MAX, StateError, check_state};
-use crate::qmp::{Awaited, CommandId, DirectQmp, EventKind, QmpError, READ_TIME, run_state};
+use super::stream::check_state;
+use crate::qmp::QmpError;
 use crate::ram::{FaultCount, Found, PartlyDone, PassError, PassReport, RamTracker, Writes};
 
 /// So long written pages are looked for before QEMU saves its devices, while all of it sleeps; the rest of a large memory is looked
@@ -31,11 +31,10 @@ enum Completeness {
 
 #[derive(Debug)]
 pub(super) struct Checkpointer {
-    /// Stops the guest and lets it go on.
-    qmp: DirectQmp,
-    /// A `stop` that QEMU has read, but for its last byte.
-    ready_stop: Option<CommandId>,
-    save: Saving,
+    commands: Commands,
+    /// `None`: this QEMU takes no direct calls.
+    calls: Option<Calls>,
+    way: PauseWay,
     tracker: Arc<RamTracker>,
     completeness: Completeness,
     /// QEMU's page faults right before the last thing that was done, which was a pass over the whole memory.
@@ -43,28 +42,6 @@ pub(super) struct Checkpointer {
     around: Option<Box<dyn AroundPause>>,
     /// A test compares the guest's memory with the standby's: see [`Step::ActiveLeavesGuestStopped`].
     stays_stopped: bool,
-    /// QEMU has not answered the last `cont` in time.
-    is_cont_late: bool,
-}
-
-/// A connection on which QEMU still has to carry out a `cont`. QEMU forgets the queued commands of a connection that is closed, so the
-/// guest would stay stopped.
-#[derive(Debug)]
-pub(super) struct LateCont {
-    qmp: DirectQmp,
-}
-
-impl LateCont {
-    /// Blocks until QEMU has carried it out, or has ended. QEMU answers in order, so the answer to a later command shows that.
-    pub(super) fn wait(mut self) {
-        let command = "query-status";
-        let Ok(id) = self.qmp.write(command, &Value::Null) else { return };
-        while matches!(self.qmp.answer(awaited_from_now(id, command), |_| {}), Err(QmpError::TimedOut { .. })) {}
-    }
-}
-
-fn awaited_from_now(id: CommandId, command: &'static str) -> Awaited {
-    Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline: Instant::now() + PAUSE_TIME_MAX }
 }
 
 /// What a pause found, beside what it put into the buffer.
@@ -88,39 +65,47 @@ fn scan_error(source: io::Error) -> PassError {
 }
 
 impl Checkpointer {
-    pub(super) fn new(qmp: DirectQmp, save: DirectQmp, tracker: Arc<RamTracker>) -> Result<Self, QmpError> {
-        let save = Saving::new(save, &tracker)?;
-        Ok(Self {
-            qmp,
-            ready_stop: None,
-            save,
+    pub(super) fn new(commands: Commands, calls: Option<Calls>, tracker: Arc<RamTracker>) -> Self {
+        Self {
+            commands,
+            calls,
+            way: PauseWay::Qmp,
             tracker,
             completeness: Completeness::Whole,
             before_pass: None,
             around: None,
             stays_stopped: false,
-            is_cont_late: false,
-        })
+        }
     }
 
-    /// Releases all that a later capture needs, except a connection that must stay open.
-    pub(super) fn end(self) -> Option<LateCont> {
-        self.is_cont_late.then_some(LateCont { qmp: self.qmp })
+    /// Releases all that a later capture needs, except a connection that must stay open until this returns.
+    pub(super) fn into_commands(self) -> Commands {
+        self.commands
     }
 
-    /// Completes a `cont` that is written but for its last byte, and waits for the answer.
-    fn resume(&mut self, cont: CommandId) -> Result<(), QmpError> {
-        self.qmp.finish("cont")?;
-        let running = self.qmp.answer(awaited_from_now(cont, "cont"), |_| {});
-        self.is_cont_late = matches!(running, Err(QmpError::TimedOut { .. }));
-        running.map(drop)
+    pub(super) fn set_way(&mut self, way: PauseWay) {
+        self.way = way;
+    }
+
+    fn control(&mut self) -> &mut dyn Control {
+        match (&mut self.calls, self.way) {
+            (Some(calls), PauseWay::Direct) => calls,
+            _ => &mut self.commands,
+        }
+    }
+
+    /// Ends what the last pause has left open, and prepares the next one. The caller may have its checkpoint already.
+    pub(super) fn be_ready(&mut self) -> Result<(), QmpError> {
+        self.calls.iter_mut().try_for_each(Calls::be_ready)?;
+        self.commands.forget()?;
+        self.control().be_ready()
     }
 
     pub(super) fn set_around(&mut self, around: Box<dyn AroundPause>) {
         self.around = Some(around);
     }
 
-    /// Runs `pause`, which must call [`Self::stopping`] when it has told QEMU to stop.
+    /// Runs `pause`, which must call [`Self::stop`].
     fn announced<T>(&mut self, pause: impl FnOnce(&mut Self) -> T) -> T {
         if self.stays_stopped {
             loop {
@@ -133,8 +118,17 @@ impl Checkpointer {
         outcome
     }
 
-    fn stopping(&mut self) {
+    /// Returns when the order was given. Unless the outer result is an error, the guest must be resumed, also after an inner error.
+    fn stop(&mut self) -> Result<(Instant, Result<(), CaptureError>), CaptureError> {
+        self.be_ready()?;
+        let start = Instant::now();
+        self.control().begin_stop()?;
         self.around.iter_mut().for_each(|around| around.stopping());
+        match self.control().end_stop(start + PAUSE_TIME_MAX) {
+            Ok(Stop::Stopped) => Ok((start, Ok(()))),
+            Ok(Stop::NotRunning) => Err(CaptureError::NotRunning { state: self.commands.run_state()? }),
+            Err(error) => Ok((start, Err(error.into()))),
+        }
     }
 
     /// What was handed out reached nobody.
@@ -189,20 +183,9 @@ impl Checkpointer {
     }
 
     fn stop_for<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, CaptureError>) -> Result<T, CaptureError> {
-        self.qmp.forget()?;
-        let stop = self.most_of_stop()?;
-        self.qmp.finish("stop")?;
-        self.stopping();
-        let mut heard_stop = false;
-        let stopped =
-            self.qmp.answer(awaited_from_now(stop, "stop"), |event| heard_stop |= event.kind == EventKind::Stop);
-        if stopped.is_ok() && !heard_stop {
-            return Err(self.not_running()?);
-        }
-        let done = stopped.map_err(CaptureError::from).and_then(|_| work(self));
-        // In any case: also a `stop` that was not answered will be carried out, and this after it.
-        let cont = self.qmp.write_most("cont", &Value::Null)?;
-        let running = self.resume(cont);
+        let (_, stopped) = self.stop()?;
+        let done = stopped.and_then(|()| work(self));
+        let running = self.control().resume();
         let done = done?;
         running?;
         Ok(done)
@@ -239,67 +222,27 @@ impl Checkpointer {
     }
 
     fn pause(&mut self, epoch: &mut EpochBuffer, order: &Order<'_>) -> Result<Taken, CaptureError> {
-        self.qmp.forget()?;
-        self.save.be_ready()?;
-        // While the guest still runs; `cont` is written likewise while QEMU carries out `stop`.
-        let stop = self.most_of_stop()?;
-        let start = Instant::now();
-        let deadline = start + PAUSE_TIME_MAX;
-        let awaited = |id, command, deadline| Awaited { id, command, time_max: PAUSE_TIME_MAX, deadline };
-        let cont = self.qmp.finish_and_write_most("cont")?;
-        self.stopping();
-        // QEMU says so before it answers, and only if the guest ran.
-        let mut heard_stop = false;
-        let stopped =
-            self.qmp.answer(awaited(stop, "stop", deadline), |event| heard_stop |= event.kind == EventKind::Stop);
-        if stopped.is_ok() && !heard_stop {
-            self.qmp.cancel("cont")?;
-            return Err(self.not_running()?);
-        }
-        let taken = match stopped {
-            Ok(_) => self.take(epoch, order, start),
-            Err(error) => Err(error.into()),
+        let (start, stopped) = self.stop()?;
+        let taken = stopped.and_then(|()| self.take(epoch, order, start));
+        let is_taken = matches!(taken, Ok(Some(_)));
+        self.stays_stopped = is_taken && takes(Step::ActiveLeavesGuestStopped);
+        let running = if self.stays_stopped || is_taken && order.afterwards == Afterwards::StaysStopped {
+            self.control().stay().map(|()| Instant::now())
+        } else {
+            self.control().resume()
         };
-        let taken = match taken {
-            Ok(Some(taken)) if takes(Step::ActiveLeavesGuestStopped) => {
-                self.stays_stopped = true;
-                return Ok(taken);
-            }
-            Ok(Some(mut taken)) if order.afterwards == Afterwards::StaysStopped => {
-                self.qmp.cancel("cont")?;
-                taken.times.running = start.elapsed();
-                return Ok(taken);
-            }
-            other => other,
+        let (taken, running) = match (taken, running) {
+            (Err(CaptureError::InIdeCommand), Err(error)) => return Err(error.into()),
+            (taken, running) => (taken?, running?),
         };
-        // In any case: also a `stop` that was not answered will be carried out, and this after it.
-        let running = self.resume(cont);
-        let taken = match taken {
-            Err(again @ CaptureError::InIdeCommand) => running.map_err(CaptureError::from).and(Err(again)),
-            taken => taken.and_then(|taken| Ok(running.map(|()| taken)?)),
-        }?;
-        let stood_still = start.elapsed();
+        let stood_still = running - start;
         let mut taken = taken.ok_or(CaptureError::TooMuch { stood_still })?;
         taken.times.running = stood_still;
-        self.save.be_ready()?;
-        self.ready_stop = Some(self.qmp.write_most("stop", &Value::Null)?);
+        // Nothing changes the file until the next pause.
+        let memory = Arc::clone(self.tracker.memory());
+        self.control().read_state(&memory, &mut epoch.device_state)?;
+        check_state(&epoch.device_state)?;
         Ok(taken)
-    }
-
-    fn most_of_stop(&mut self) -> Result<CommandId, QmpError> {
-        if let Some(ready) = self.ready_stop.take() {
-            return Ok(ready);
-        }
-        let stop = self.qmp.write_most("stop", &Value::Null)?;
-        std::thread::sleep(READ_TIME);
-        Ok(stop)
-    }
-
-    /// Why there was nothing to stop.
-    fn not_running(&mut self) -> Result<CaptureError, CaptureError> {
-        let status = self.qmp.run("query-status", Value::Null, PAUSE_TIME_MAX)?;
-        let name = status.get("status").and_then(Value::as_str).ok_or(QmpError::Protocol)?;
-        Ok(CaptureError::NotRunning { state: run_state(name) })
     }
 
     /// While the guest stands still. `None`: copying takes too long, and the epoch goes on.
@@ -310,7 +253,7 @@ impl Checkpointer {
         start: Instant,
     ) -> Result<Option<Taken>, CaptureError> {
         let mut times = PauseTimes { stopped: start.elapsed(), ..PauseTimes::default() };
-        if !self.save.is_safe()? {
+        if !self.commands.can_be_saved()? {
             return Err(CaptureError::InIdeCommand);
         }
         let before = self.tracker.now().map_err(scan_error)?;
@@ -319,7 +262,7 @@ impl Checkpointer {
         let look_first = order.copying_max.map_or(LOOK_FIRST_MAX, |time| time.min(LOOK_FIRST_MAX));
         let mut at = PartlyDone::default();
         let found = if looked { self.tracker.find_written(&mut at, look_first)? } else { Found::default() };
-        let saved = self.save.begin(start + PAUSE_TIME_MAX);
+        let saved = self.control().begin_save(start + PAUSE_TIME_MAX);
         let copied = self.tracker.copy_found(&found, &mut epoch.pages).and_then(|pages| {
             if !looked {
                 return Ok(pages);
@@ -331,7 +274,7 @@ impl Checkpointer {
         let mark_if = |case| if is_whole && order.afterwards == case { (order.at_stop)() } else { Ok(()) };
         let marked = mark_if(Afterwards::Runs);
         // In any case: `cont` comes by another connection, and must not overtake this.
-        let saved = saved.and_then(|saved| self.save.end(saved));
+        let saved = saved.and_then(|()| self.control().end_save());
         // A TPM can write to its disk until it is saved, and no write may follow the last epoch.
         let marked = marked.and_then(|()| mark_if(Afterwards::StaysStopped));
         times.devices_saved = start.elapsed();
@@ -347,7 +290,6 @@ impl Checkpointer {
             pause_pages += self.tracker.copy_written(&mut epoch.pages)?.pages;
         }
         self.tracker.tidy_up()?;
-        self.read_state(&mut epoch.device_state)?;
         times.last_pass = start.elapsed();
         Ok(Some(Taken { pause_pages, looked, times, stopped_at: start + times.stopped }))
     }
@@ -357,20 +299,4 @@ impl Checkpointer {
         let Some(before) = before_pass else { return Ok(true) };
         Ok(self.tracker.processors_writes_since(before).map_err(scan_error)? == Writes::Possible)
     }
-
-    fn read_state(&self, into: &mut Vec<u8>) -> Result<(), CaptureError> {
-        let read_error = |source| CaptureError::ReadState { source };
-        let file = self.tracker.memory().state_file();
-        let length = file.metadata().map_err(read_error)?.len();
-        let bytes = usize::try_from(length).unwrap_or(usize::MAX);
-        if bytes > DEVICE_STATE_BYTES_MAX {
-            return Err(StateError::TooLong { bytes }.into());
-        }
-        into.resize(bytes, 0);
-        file.read_exact_at(into, 0).map_err(read_error)?;
-        Ok(check_state(into)?)
-    }
 }
-
-/// How long QEMU may take to answer a new connection.
-pub(super) const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);

@@ -12,10 +12,15 @@ use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open}
 /// Linux doubles this, and counts about 2 KiB for each full frame. It takes memory only for frames that wait.
 const SEND_BYTES: usize = 8 << 20;
 
+/// A descriptor of the process, through which its own descriptors can be had.
+pub(super) fn process(pid: u32) -> io::Result<OwnedFd> {
+    let process = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
+    Ok(pidfd_open(process, PidfdFlags::empty())?)
+}
+
 /// Changes the sockets that are connected now.
 pub(super) fn enlarge(pid: u32) -> io::Result<()> {
-    let process = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
-    let process = pidfd_open(process, PidfdFlags::empty())?;
+    let process = process(pid)?;
     for entry in std::fs::read_dir(format!("/proc/{pid}/fd"))?.flatten() {
         let is_socket =
             std::fs::read_link(entry.path()).is_ok_and(|name| name.to_string_lossy().starts_with("socket:"));

@@ -7,4 +7,4 @@ pub use ev_ram::{
     PageBytes, PageNumber, PartlyDone, PassError, PassReport, RamFile, RamLayout, RamTracker, StagedPage, Staging,
     TrackError, TrackedMemory, Tracking, Writes, find_library, linux_version,
 };
-pub use trial::{TrialError, try_tracking};
+pub use trial::{TrialError, try_checkpoints, try_tracking};

@@ -1,7 +1,8 @@
-//! Whether a guest's memory can be followed on this host, found out by following that of a trial guest.
+//! Whether a guest's memory can be followed on this host, and whether it can be paused by direct calls. A trial guest shows both.
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ev_types::vm::{Firmware, GuestSystem, NicModel};
@@ -10,6 +11,7 @@ use uuid::Uuid;
 
 use super::{PassError, RamFile, RamTracker, StagedPage, Staging, TrackError, TrackedMemory};
 use crate::accelerator::Accelerator;
+use crate::checkpoint::{Build, SelfTestError, self_test};
 use crate::guest::{AttachError, Guest, StartError};
 use crate::qemu::{ProbeError, Qemu};
 use crate::qmp::QmpError;
@@ -68,6 +70,20 @@ pub async fn try_tracking(
     folder: &Path,
     library: Option<&Path>,
 ) -> Result<(), TrialError> {
+    try_checkpoints(qemu, accelerator, user, folder, library).await.map(drop)
+}
+
+/// The same. The inner result tells whether this build of QEMU can be paused by direct calls.
+///
+/// # Errors
+/// As of [`try_tracking`].
+pub async fn try_checkpoints(
+    qemu: &Qemu,
+    accelerator: &Accelerator,
+    user: &QemuUser,
+    folder: &Path,
+    library: Option<&Path>,
+) -> Result<Result<Build, SelfTestError>, TrialError> {
     let library = library.ok_or(TrialError::NoLibrary)?;
     let info = qemu.probe().await?;
     let machine = info.machines.into_iter().rfind(|name| name.starts_with("pc-q35-")).ok_or(TrialError::NoMachine)?;
@@ -122,7 +138,11 @@ async fn clear(paths: &GuestPaths) -> Result<(), TrialError> {
     }
 }
 
-async fn run(qemu: &Qemu, accelerator: &Accelerator, spec: &GuestSpec) -> Result<(), TrialError> {
+async fn run(
+    qemu: &Qemu,
+    accelerator: &Accelerator,
+    spec: &GuestSpec,
+) -> Result<Result<Build, SelfTestError>, TrialError> {
     let guest = Guest::start(qemu, accelerator, spec).await?;
     let tracker = RamTracker::open(guest.pid())?;
     let mut staging = Staging::new(&tracker.memory().layout(), 1).map_err(TrialError::Room)?;
@@ -134,7 +154,12 @@ async fn run(qemu: &Qemu, accelerator: &Accelerator, spec: &GuestSpec) -> Result
         }
         sleep(LOOK_INTERVAL).await;
     }
-    Ok(())
+    let (accelerator, memory) = (guest.accelerator().await?, Arc::clone(tracker.memory()));
+    let test = move || {
+        self_test(&guest, &memory)?;
+        Ok(Build::of(&guest, accelerator)?)
+    };
+    Ok(tokio::task::spawn_blocking(test).await.unwrap_or_else(|error| Err(io::Error::other(error).into())))
 }
 
 /// Whether a written page was seen and is not all zeroes, so that it is the guest's writing that was seen.

@@ -3,11 +3,23 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ev_vm::QmpError;
-use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, NotTaken};
+use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, NotTaken, PauseWay};
+use ev_vm::{Guest, Qemu, QmpError};
 
 use super::patience;
-use super::tracked::nothing_else;
+use super::tracked::{machines, nothing_else};
+
+/// Each QEMU and its machine type, with each way to pause it.
+pub fn ways() -> Vec<(Qemu, &'static str, PauseWay)> {
+    let both = |(qemu, machine): (Qemu, _)| [PauseWay::Qmp, PauseWay::Direct].map(|way| (qemu.clone(), machine, way));
+    machines().into_iter().flat_map(both).collect()
+}
+
+pub fn capture_by(way: PauseWay, guest: &Guest, threads: usize) -> Capture {
+    let mut capture = Capture::start(guest, threads).unwrap();
+    assert_eq!(capture.set_way(way), way);
+    capture
+}
 
 pub async fn attempted(
     capture: &mut Capture,
