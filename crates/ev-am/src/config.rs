@@ -192,6 +192,7 @@ pub mod tests {
             times: Times::default(),
             copy_rate_limit: None,
             turns: Turns { folder: "/run/evenkeel/turns".into(), at_once: 1 },
+            self_tests: None,
             blackout_ms: 300,
             has_kvm: false,
             features: ev_core::features::FeatureLevel::FIRST,

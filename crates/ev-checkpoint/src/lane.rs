@@ -54,6 +54,8 @@ pub enum LaneMessage {
     Preparing { session: Session },
     /// Standby, before its first `Confirm`: it knows `Load`, and its disks can catch up.
     CanClose { session: Session },
+    /// Standby, before its first `Confirm`: it flushes its disks at a takeover, so pauses need not.
+    FlushesAtTakeover { session: Session },
     /// Standby: its QEMU has loaded the guest.
     Loaded { session: Session },
     /// Active: the session is over.

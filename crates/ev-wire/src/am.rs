@@ -63,6 +63,9 @@ pub struct AmConfig {
     /// Most bytes per second that a copy of a disk, or of the guest's whole memory, moves; `None`: as fast as it goes.
     pub copy_rate_limit: Option<u64>,
     pub turns: Turns,
+    /// The folder in which `evd` records the builds of QEMU that have passed the self-test. `None`: all pauses use QMP.
+    #[serde(default)]
+    pub self_tests: Option<PathBuf>,
     /// A guest at level 3 is not to stand still for longer than about this at a time, for a synchronisation or a checkpoint.
     pub blackout_ms: u64,
     /// The pool knows this host as one with KVM. Then the AM does not try it.

@@ -6,7 +6,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use ev_api::host::DrivesView;
@@ -17,7 +16,7 @@ use ev_core::pool::MemoryTracking;
 use ev_core::upgrade::Software;
 use ev_image::ImageTool;
 use ev_vm::control_group::{self, ControlGroupError};
-use ev_vm::{Accelerator, Qemu, QemuInfo, QemuUser, Version, ram};
+use ev_vm::{Accelerator, Qemu, QemuInfo, QemuUser};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -30,6 +29,7 @@ use crate::host::facts::Machine;
 use crate::host::guest_support::GuestSupport;
 use crate::host::own_files;
 use crate::host::storage::Storage;
+use crate::host::trial::Trials;
 use crate::host::uids::Users;
 use crate::host::usage::Meter;
 use crate::pool::member::Member;
@@ -45,9 +45,6 @@ use crate::stores::unfinished::Unfinished;
 use crate::vms::found::Found;
 use crate::vms::found::MissingDrives;
 use crate::vms::load::Load;
-
-/// After this, memory tracking that failed is tried again.
-const TRIAL_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// Takes up the membership that a file names. The tasks of a membership use [`App`], so `App` can't name them: `start` does.
 pub type StartMember = fn(Arc<App>, MemberFile) -> Pin<Box<dyn Future<Output = anyhow::Result<Arc<Member>>> + Send>>;
@@ -89,25 +86,10 @@ pub struct App {
     start_member: StartMember,
     /// Why this host can't take part in its pool, if so, and what to do.
     trouble: Mutex<Option<String>>,
-    memory_tracking: tokio::sync::Mutex<Option<Trial>>,
+    trials: Trials,
     pub guest_support: GuestSupport,
     /// Held while the membership changes: create, join and leave come one at a time.
     pub changing: tokio::sync::Mutex<()>,
-}
-
-/// What came of the last trial of memory tracking, and of what.
-struct Trial {
-    qemu: Version,
-    library: Option<PathBuf>,
-    tracking: MemoryTracking,
-    ended: Instant,
-}
-
-impl Trial {
-    fn still_holds(&self, qemu: Version, library: Option<&Path>) -> bool {
-        let same = self.qemu == qemu && self.library.as_deref() == library;
-        same && (self.tracking == MemoryTracking::Works || self.ended.elapsed() < TRIAL_AGAIN_AFTER)
-    }
 }
 
 impl App {
@@ -158,7 +140,7 @@ impl App {
             member: watch::Sender::new(None),
             start_member,
             trouble: Mutex::default(),
-            memory_tracking: tokio::sync::Mutex::default(),
+            trials: Trials::default(),
             guest_support: GuestSupport::default(),
             changing: tokio::sync::Mutex::new(()),
             config,
@@ -213,26 +195,9 @@ impl App {
         Ok((info, self.guest_support.accelerator(&self.qemu, &self.trial_user()).await.0))
     }
 
-    /// Whether level 3 can follow guests' memory here, tried with a guest once per process, version of QEMU and place of the
-    /// library; again some time after a failure, which may have been that the host was busy.
-    pub async fn memory_tracking(&self, qemu: Version, accelerator: &Accelerator) -> MemoryTracking {
-        let library = ram::find_library();
-        let mut known = self.memory_tracking.lock().await;
-        if let Some(trial) = known.as_ref().filter(|trial| trial.still_holds(qemu, library.as_deref())) {
-            return trial.tracking.clone();
-        }
-        let folder = self.config.run_dir.join("trial");
-        let user = &self.trial_user();
-        let tracking = match ram::try_tracking(&self.qemu, accelerator, user, &folder, library.as_deref()).await {
-            Ok(()) => MemoryTracking::Works,
-            Err(error) => MemoryTracking::Fails(error.to_string()),
-        };
-        let is_news = known.as_ref().is_none_or(|trial| trial.tracking != tracking);
-        if let (MemoryTracking::Fails(why), true) = (&tracking, is_news) {
-            tracing::warn!(%why, "guests cannot be protected at level 3 on this host");
-        }
-        *known = Some(Trial { qemu, library, tracking: tracking.clone(), ended: Instant::now() });
-        tracking
+    /// Whether Level 3 can follow guests' memory here.
+    pub async fn memory_tracking(&self, accelerator: &Accelerator) -> MemoryTracking {
+        self.trials.memory_tracking(&self.config, &self.qemu, accelerator, &self.trial_user()).await
     }
 
     /// Whom trial guests run as.
@@ -291,25 +256,4 @@ fn set_mode(folder: &Path, change: impl FnOnce(u32) -> u32) -> anyhow::Result<()
         if mode == wanted { Ok(()) } else { std::fs::set_permissions(folder, Permissions::from_mode(wanted)) }
     };
     set().with_context(|| format!("cannot set the permissions of {}", folder.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_failed_trial_holds_for_a_while_and_a_good_one_as_long_as_nothing_else_is_installed() {
-        let qemu = Version { major: 10, minor: 0, micro: 2 };
-        let (here, there) = (Path::new("/here/lib.so"), Path::new("/there/lib.so"));
-        let now = Instant::now();
-        let trial = |tracking, ended| Trial { qemu, library: Some(here.to_owned()), tracking, ended };
-        let fails = || MemoryTracking::Fails("a busy host".to_owned());
-        assert!(trial(fails(), now).still_holds(qemu, Some(here)));
-        let long_ago = now.checked_sub(TRIAL_AGAIN_AFTER).unwrap();
-        assert!(!trial(fails(), long_ago).still_holds(qemu, Some(here)));
-        let works = trial(MemoryTracking::Works, long_ago);
-        assert!(works.still_holds(qemu, Some(here)));
-        assert!(!works.still_holds(Version { minor: 1, ..qemu }, Some(here)));
-        assert!(!works.still_holds(qemu, Some(there)) && !works.still_holds(qemu, None));
-    }
 }

@@ -13,6 +13,7 @@ use ev_core::troubles::{Firewall, ManagedUplink};
 use ev_image::room::Room;
 use ev_net::{LinksError, trial};
 use ev_vm::accelerator::WhyNotKvm;
+use ev_vm::checkpoint::{Build, SelfTestError};
 use ev_vm::control_group;
 use ev_vm::{Accelerator, Qemu, ram};
 
@@ -149,9 +150,9 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
         // evd, which may be running, uses another folder.
         let folder = config.run_dir.join("check");
         let library = ram::find_library();
-        let tried = ram::try_tracking(&qemu, &accelerator, &user, &folder, library.as_deref()).await;
-        findings.push(match tried {
-            Ok(()) => finding("level-3", CheckResult::Ok, "the memory of a small guest could be tracked", None),
+        let tried = ram::try_checkpoints(&qemu, &accelerator, &user, &folder, library.as_deref()).await;
+        findings.push(match &tried {
+            Ok(_) => finding("level-3", CheckResult::Ok, "the memory of a small guest could be tracked", None),
             Err(error) => {
                 let text = format!(
                     "VMs can't continue on the other host (Level 3), and can't be moved while they run: {error}"
@@ -159,8 +160,21 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
                 finding("level-3", CheckResult::Warning, text, library.is_none().then_some(INSTALL_LIBRARY))
             }
         });
+        findings.extend(tried.ok().map(pauses));
     }
     findings
+}
+
+fn pauses(self_test: Result<Build, SelfTestError>) -> Finding {
+    match self_test {
+        Ok(_) => {
+            finding("pauses", CheckResult::Ok, "QEMU has passed the self-test for the short pauses of Level 3", None)
+        }
+        Err(why) => {
+            let text = format!("Level 3 works, but pauses guests through QMP, which delays their answers more: {why}");
+            finding("pauses", CheckResult::Warning, text, None)
+        }
+    }
 }
 
 fn kvm(accelerator: &Accelerator) -> Finding {

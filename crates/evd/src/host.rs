@@ -11,5 +11,6 @@ pub mod old_code;
 pub mod own_files;
 pub mod packages;
 pub mod storage;
+pub mod trial;
 pub mod uids;
 pub mod usage;

@@ -32,7 +32,8 @@ fn each_check_has_a_result_on_a_machine_that_can_be_a_host() {
     let findings = check(Path::new(env!("CARGO_BIN_EXE_evd")));
     println!("{findings:#?}");
     // Level 3 is tried only where Linux is new enough.
-    let checks: Vec<&str> = findings.iter().map(|one| one.check.as_str()).filter(|check| *check != "level-3").collect();
+    let checks: Vec<&str> =
+        findings.iter().map(|one| one.check.as_str()).filter(|check| !["level-3", "pauses"].contains(check)).collect();
     let expected = "configuration linux qemu kvm vlans detours firewall uplinks io-uring control-groups swap clock ports room console";
     assert_eq!(checks.join(" "), expected);
     assert!(findings.iter().all(|one| one.result != CheckResult::Failed));

@@ -24,9 +24,13 @@ use crate::links::{Channel, Stream};
 use crate::started;
 
 /// Lets the guest go on in the QEMU that waited.
-async fn resume(TakenOver { qemu, loading, continued, .. }: TakenOver) -> Result<Box<WentOn>, String> {
+async fn resume(TakenOver { qemu, loading, flushing, continued, .. }: TakenOver) -> Result<Box<WentOn>, String> {
     let guest = qemu.guest().clone();
-    let resumed = async { qemu.run(loading.await?).await.map_err(|error| error.to_string()) };
+    let resumed = async {
+        let times = loading.await?;
+        flushing.wait().await?;
+        qemu.run(times).await.map_err(|error| error.to_string())
+    };
     match resumed.await {
         Ok((guest, times)) => Ok(Box::new(WentOn { guest, times, blackout: continued.since.elapsed(), continued })),
         Err(why) => {
@@ -89,6 +93,7 @@ impl Am {
         Limits {
             who: self.config.vm_id.to_string(),
             turns: self.config.turns.clone(),
+            self_tests: self.config.self_tests.clone(),
             bytes_per_s: self.config.copy_rate_limit,
             blackout: Duration::from_millis(self.config.blackout_ms),
         }

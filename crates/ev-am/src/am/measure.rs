@@ -49,10 +49,11 @@ impl Am {
             return refused("the VM is still leaving Level 3");
         }
         let (disks, blackout) = (self.disks.handles(), Duration::from_millis(self.config.blackout_ms));
+        let self_tests = self.config.self_tests.clone();
         let Some(running) = self.part.guest_mut() else { return refused(NOT_RUNNING) };
         let Some(guest) = running.qemu.clone() else { return refused(NOT_RUNNING) };
         let hold = Arc::clone(&running.hold);
-        running.measurement = Some(Measurement::start(MeasureSpec { guest, disks, hold, blackout, order }));
+        running.measurement = Some(Measurement::start(MeasureSpec { guest, disks, hold, blackout, self_tests, order }));
         AmAnswer::UnderWay
     }
 

@@ -24,6 +24,7 @@ use super::prepare::{Prepared, end};
 use super::{DiskHandles, QUEUE_MAX, memory_stream};
 use crate::links::{Channel, Stream};
 
+mod flushing;
 mod loading;
 mod messages;
 mod proof;
@@ -37,6 +38,7 @@ const APPLY_TIME_MAX: Duration = Duration::from_secs(5);
 pub struct TakenOver {
     pub qemu: WaitingQemu,
     pub loading: loading::Loading,
+    pub flushing: flushing::Flushing,
     pub epoch: Epoch,
     pub continued: ev_net::Continued,
 }
@@ -229,6 +231,7 @@ struct Driver {
     /// Why this session can't go on, to be told.
     why: String,
     outcome: Option<Outcome>,
+    flushing: flushing::Flushing,
     /// Receives `why` after a failed takeover, but only when this task has ended its QEMU. The guest starts from its
     /// disks next, and a host can run only one QEMU of a VM.
     refused: Option<Outcome>,
@@ -253,6 +256,7 @@ impl Driver {
             held: None,
             why: String::new(),
             outcome: None,
+            flushing: flushing::Flushing::default(),
             refused: None,
         }
     }
@@ -275,6 +279,8 @@ impl Driver {
                             self.let_go().await;
                         }
                         self.outcome = Some(outcome);
+                        // Each epoch that is decided has been told to the disks already.
+                        self.flushing = flushing::Flushing::begin(&self.spec.disks);
                         self.tell(StandbyEvent::TakeOver);
                         let _ = frozen.send(());
                         break;
@@ -433,6 +439,7 @@ impl Driver {
         });
         if let Some(lane) = &self.lane {
             lane.send(LaneMessage::CanClose { session });
+            lane.send(LaneMessage::FlushesAtTakeover { session });
         }
         reach(Step::StandbyPrepared);
         self.tell(StandbyEvent::Begin { session, disks: begun.disks.into_iter().collect() });

@@ -103,6 +103,7 @@ impl Host {
             },
             copy_rate_limit: None,
             turns: Turns { folder: self.folder.join("turns"), at_once: 1 },
+            self_tests: None,
             blackout_ms: 300,
             has_kvm: false,
             features: ev_core::features::FeatureLevel::FIRST,

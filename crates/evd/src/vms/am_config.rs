@@ -51,6 +51,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         },
         copy_rate_limit: (settings.copy_rate_limit_bytes > 0).then_some(settings.copy_rate_limit_bytes),
         turns: Turns { folder: app.config.run_dir.join("turns"), at_once: settings.sync_at_once },
+        self_tests: Some(crate::host::trial::self_tests(&app.config)),
         blackout_ms: settings.blackout_ms,
         has_kvm: own.is_some_and(|own| own.cpu.accelerator == "kvm"),
         features: state.features,

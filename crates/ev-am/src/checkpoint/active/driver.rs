@@ -300,8 +300,8 @@ impl Driver {
     fn started(&mut self, started: Result<Started, String>) {
         let (Some(work), Some(lane)) = (&mut self.work, self.streams.lane()) else { return };
         match started {
-            Ok(Started { capture, processors, buffers, version, devices, accelerator }) => {
-                let shape = work.equip(capture, processors, buffers);
+            Ok(Started { capture, processors, buffers, fastest_way, version, devices, accelerator }) => {
+                let shape = work.equip(capture, processors, buffers, fastest_way);
                 lane.send(LaneMessage::Begin {
                     session: work.session(),
                     disks: work.disks().iter().map(|(disk, _)| *disk).collect(),
@@ -382,8 +382,9 @@ impl Driver {
         self.work = Some(Work::new(session, disks));
         let (guest, inner) = (self.spec.guest.clone(), self.inner.clone());
         let pauses = DiskPauses::new(self.spec.disks.clone(), Arc::clone(&self.spec.hold));
+        let self_tests = self.spec.limits.self_tests.clone();
         tokio::spawn(async move {
-            let done = work::start(guest, pauses).await;
+            let done = work::start(guest, pauses, self_tests).await;
             let _ = inner.send(Inner::Done(session, done)).await;
         });
     }

@@ -44,6 +44,7 @@ pub struct MeasureSpec {
     pub disks: DiskHandles,
     pub hold: Arc<OutputHold>,
     pub blackout: Duration,
+    pub self_tests: Option<std::path::PathBuf>,
     pub order: MeasureOrder,
 }
 
@@ -180,10 +181,11 @@ impl<'a> Run<'a> {
     async fn start(spec: &'a MeasureSpec, shared: &'a Arc<Shared>) -> Result<Self, String> {
         // Frames are not held, so these pauses answer no flush early.
         let pauses = DiskPauses::new(spec.disks.clone(), Arc::clone(&spec.hold));
-        let Done::Started(started) = work::start(spec.guest.clone(), pauses).await else {
+        let Done::Started(started) = work::start(spec.guest.clone(), pauses, spec.self_tests.clone()).await else {
             unreachable!("a start has no other outcome")
         };
-        let Started { capture, processors, buffers, .. } = started?;
+        let Started { mut capture, processors, buffers, fastest_way, .. } = started?;
+        capture.set_way(fastest_way);
         let pages = capture.tracker().memory().layout().pages();
         let (ship, mut notices) = mpsc::channel(QUEUE_MAX);
         let link = MemoryStream::discarding(spec.order.link_mbit_per_s);
@@ -196,7 +198,7 @@ impl<'a> Run<'a> {
             }
         });
         let mut work = Work::new(SESSION, Vec::new());
-        work.equip(capture, processors, buffers);
+        work.equip(capture, processors, buffers, fastest_way);
         let model = Model::new(boot_time(), Duration::from_micros(spec.order.round_trip_us));
         Ok(Self { spec, shared, model, work, disk_bytes_before: 0, shipper, shipped, timer: Timer::new() })
     }

@@ -51,6 +51,8 @@ pub struct Limits {
     /// Its name among those that wait for their turn.
     pub who: String,
     pub turns: Turns,
+    /// Where this host records the builds of QEMU that can be paused by direct calls.
+    pub self_tests: Option<std::path::PathBuf>,
     /// Most bytes per second while the whole memory is sent.
     pub bytes_per_s: Option<u64>,
     /// The guest is not to stand still for longer than about this at a time.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use ev_failpoint::{Step, reach};
 use ev_mirror::Disk;
 use ev_net::OutputHold;
 use ev_vm::Guest;
-use ev_vm::checkpoint::{AtStop, Capture, CaptureError, Checkpoint, EpochBuffer, Processors};
+use ev_vm::checkpoint::{AtStop, Build, Capture, CaptureError, Checkpoint, EpochBuffer, PauseWay, Processors};
 use ev_vm::ram::{PartlyDone, PassReport, RamTracker};
 use tokio::sync::mpsc;
 
@@ -56,6 +57,9 @@ pub struct Work {
     disks: Vec<(DiskId, Arc<Disk>)>,
     /// The standby has opened the session.
     is_opened: bool,
+    fastest_way: PauseWay,
+    /// The standby flushes its disks at a takeover.
+    standby_flushes: bool,
     passes: usize,
     pending: Option<Pending>,
     /// Pages of the last epoch.
@@ -83,6 +87,8 @@ pub struct Started {
     pub capture: Capture,
     pub processors: Processors,
     pub buffers: Vec<EpochBuffer>,
+    /// What the guest's QEMU allows.
+    pub fastest_way: PauseWay,
     /// Version of the guest's QEMU, whatever is installed by now.
     pub version: String,
     /// Names of the guest's devices.
@@ -144,6 +150,8 @@ impl Work {
             shipper: None,
             disks,
             is_opened: false,
+            fastest_way: PauseWay::Qmp,
+            standby_flushes: false,
             passes: 0,
             pending: None,
             last_pages: 0,
@@ -163,10 +171,26 @@ impl Work {
     }
 
     /// Takes what [`start`] has made. Returns the shape of the guest's memory.
-    pub fn equip(&mut self, capture: Capture, processors: Processors, buffers: Vec<EpochBuffer>) -> MemoryShape {
+    pub fn equip(
+        &mut self,
+        capture: Capture,
+        processors: Processors,
+        buffers: Vec<EpochBuffer>,
+        fastest_way: PauseWay,
+    ) -> MemoryShape {
+        self.fastest_way = fastest_way;
         let shape = MemoryShape::from(&capture.tracker().memory().layout());
         (self.capture, self.processors, self.free) = (Some(capture), Some(processors), buffers);
         shape
+    }
+
+    pub fn note_standby_flushes(&mut self) {
+        self.standby_flushes = true;
+    }
+
+    /// A direct pause flushes nothing, and an older standby relies on the flush.
+    pub fn way_to_pause(&self) -> PauseWay {
+        if self.standby_flushes { self.fastest_way } else { PauseWay::Qmp }
     }
 
     pub fn can_be_opened(&self) -> bool {
@@ -336,17 +360,22 @@ fn mark(disks: &[(DiskId, Arc<Disk>)], session: Session, epoch: Epoch) -> io::Re
 }
 
 /// Begins to note what the guest writes.
-pub async fn start(guest: Guest, pauses: DiskPauses) -> Done {
+pub async fn start(guest: Guest, pauses: DiskPauses, self_tests: Option<PathBuf>) -> Done {
     let begun = async {
         let version = async { guest.qmp().await?.version().await };
         let version = version.await.map_err(|error| error.to_string())?.to_string();
         let devices = guest.devices().await.map_err(|error| error.to_string())?;
         let accelerator = guest.accelerator().await.map_err(|error| error.to_string())?;
         let processors = Processors::of(&guest).await.map_err(|error| error.to_string())?;
+        let build = Build::of(&guest, accelerator).ok();
         let prepared = tokio::task::spawn_blocking(move || prepare(&guest)).await.map_err(|error| error.to_string())?;
         let (mut capture, buffers) = prepared.map_err(|error| error.to_string())?;
         capture.around_pauses(Box::new(pauses)).await.map_err(|error| error.to_string())?;
-        Ok(Started { capture, processors, buffers, version, devices, accelerator })
+        let has_passed = build.zip(self_tests).is_some_and(|(build, folder)| build.has_passed(&folder));
+        let fastest_way = capture.set_way(if has_passed { PauseWay::Direct } else { PauseWay::Qmp });
+        capture.set_way(PauseWay::Qmp);
+        tracing::info!(?fastest_way, has_passed, "this QEMU can be paused");
+        Ok(Started { capture, processors, buffers, fastest_way, version, devices, accelerator })
     };
     Done::Started(begun.await)
 }

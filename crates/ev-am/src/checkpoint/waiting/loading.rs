@@ -92,7 +92,8 @@ impl Driver {
         let Held { qemu, frames, stranded, decided: (_, since), .. } = held;
         let last_frames = [decode_frames(frames.to_repeat(epoch)), stranded.sent].concat();
         let continued = ev_net::Continued { since, last_frames, arrived: stranded.arrived };
+        let flushing = std::mem::take(&mut self.flushing);
         // The AM is ending if it does not listen; the next one finds that the guest is not running.
-        let _ = outcome.send(Ok(TakenOver { qemu, loading, epoch, continued }));
+        let _ = outcome.send(Ok(TakenOver { qemu, loading, flushing, epoch, continued }));
     }
 }

@@ -68,6 +68,7 @@ impl Driver {
             | LaneMessage::Refuse { .. }
             | LaneMessage::Preparing { .. }
             | LaneMessage::CanClose { .. }
+            | LaneMessage::FlushesAtTakeover { .. }
             | LaneMessage::Loaded { .. }) => {
                 tracing::warn!(?message, "the active side said what only a standby says");
             }

@@ -8,6 +8,7 @@ use ev_failpoint::{Step, reach};
 
 use super::Driver;
 use crate::checkpoint::active::End;
+use crate::checkpoint::active::work::Work;
 use crate::checkpoint::lane::LaneEvent;
 
 impl Driver {
@@ -40,6 +41,9 @@ impl Driver {
             }
             LaneEvent::Message(_, LaneMessage::Preparing { session }) => self.tell(Event::Preparing { session }),
             LaneEvent::Message(_, LaneMessage::CanClose { session }) => self.tell(Event::CanClose { session }),
+            LaneEvent::Message(_, LaneMessage::FlushesAtTakeover { session }) => {
+                self.work.iter_mut().filter(|work| work.session() == session).for_each(Work::note_standby_flushes);
+            }
             LaneEvent::Message(_, LaneMessage::Loaded { session }) => self.loaded(session),
             LaneEvent::Message(_, message) => {
                 tracing::warn!(?message, "the standby said what only an active side says")

@@ -59,6 +59,7 @@ impl Driver {
 
     fn checkpoint(&mut self, epoch: Epoch, mut capture: Capture, buffer: EpochBuffer) {
         let Some(work) = &mut self.work else { return };
+        capture.set_way(work.way_to_pause());
         if work.last_epoch() == Some(epoch) {
             capture.make_next_the_last();
             self.spec.hold.note_arrivals();

@@ -1,0 +1,102 @@
+//! What a trial guest shows about Level 3 on this host: whether memory can be followed, and whether QEMU can be paused by direct calls.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant, SystemTime};
+
+use ev_core::pool::MemoryTracking;
+use ev_vm::checkpoint::SelfTestError;
+use ev_vm::{Accelerator, Qemu, QemuUser, ram};
+
+use crate::config::Config;
+
+/// A trial that has failed is repeated after this time, because the host may have been busy.
+const AGAIN_AFTER: Duration = Duration::from_secs(60);
+
+/// The folder with the builds of QEMU that have passed. It lasts as long as any guest, so it also has those that an upgrade has replaced.
+pub fn self_tests(config: &Config) -> PathBuf {
+    config.run_dir.join("self-tests")
+}
+
+/// Keeps the outcome of the last trial.
+#[derive(Default)]
+pub struct Trials(tokio::sync::Mutex<Option<Trial>>);
+
+struct Trial {
+    subject: Subject,
+    tracking: MemoryTracking,
+    /// `None`: another trial would show the same.
+    again_at: Option<Instant>,
+}
+
+impl Trial {
+    fn holds(&self, subject: &Subject, now: Instant) -> bool {
+        self.subject == *subject && self.again_at.is_none_or(|at| now < at)
+    }
+}
+
+/// What was tried.
+#[derive(PartialEq, Eq)]
+struct Subject {
+    qemu_changed: Option<SystemTime>,
+    library: Option<PathBuf>,
+}
+
+impl Trials {
+    /// Tries each build of QEMU once.
+    pub async fn memory_tracking(
+        &self,
+        config: &Config,
+        qemu: &Qemu,
+        accelerator: &Accelerator,
+        user: &QemuUser,
+    ) -> MemoryTracking {
+        let qemu_changed = qemu.program.metadata().and_then(|file| file.modified()).ok();
+        let subject = Subject { qemu_changed, library: ram::find_library() };
+        let mut last = self.0.lock().await;
+        if let Some(trial) = last.as_ref().filter(|trial| trial.holds(&subject, Instant::now())) {
+            return trial.tracking.clone();
+        }
+        let folder = config.run_dir.join("trial");
+        let tried = ram::try_checkpoints(qemu, accelerator, user, &folder, subject.library.as_deref()).await;
+        let is_first = last.as_ref().is_none_or(|trial| trial.subject != subject);
+        let (tracking, is_final) = match tried.map(|passed| Ok(passed?.note_passed(&self_tests(config))?)) {
+            Ok(Ok(())) => (MemoryTracking::Works, true),
+            Ok(Err::<(), SelfTestError>(why)) => {
+                if is_first {
+                    tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
+                }
+                (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
+            }
+            Err(why) => (MemoryTracking::Fails(why.to_string()), false),
+        };
+        if let MemoryTracking::Fails(why) = &tracking
+            && last.as_ref().is_none_or(|trial| trial.tracking != tracking)
+        {
+            tracing::warn!(%why, "guests cannot be protected at level 3 on this host");
+        }
+        let again_at = (!is_final).then(|| Instant::now() + AGAIN_AFTER);
+        last.insert(Trial { subject, tracking, again_at }).tracking.clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_trial_holds_for_a_while_and_a_good_one_as_long_as_nothing_else_is_installed() {
+        let subject =
+            |qemu_changed, library: Option<&str>| Subject { qemu_changed, library: library.map(PathBuf::from) };
+        let tried = || subject(Some(SystemTime::UNIX_EPOCH), Some("/here/lib.so"));
+        let (now, later) = (Instant::now(), Instant::now() + AGAIN_AFTER);
+        let busy = MemoryTracking::Fails("a busy host".to_owned());
+        let failed = Trial { subject: tried(), tracking: busy, again_at: Some(later) };
+        assert!(failed.holds(&tried(), now) && !failed.holds(&tried(), later));
+        let good = Trial { subject: tried(), tracking: MemoryTracking::Works, again_at: None };
+        assert!(good.holds(&tried(), later));
+        assert!(!good.holds(&subject(Some(SystemTime::now()), Some("/here/lib.so")), now));
+        for library in [Some("/there/lib.so"), None] {
+            assert!(!good.holds(&subject(Some(SystemTime::UNIX_EPOCH), library), now));
+        }
+    }
+}
