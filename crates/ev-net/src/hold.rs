@@ -15,6 +15,7 @@
 //! checkpoint of the present session includes everything that the guest did in earlier sessions. So a released turn
 //! also releases all earlier turns.
 
+mod clients;
 mod delay;
 mod last;
 mod passing;
@@ -29,6 +30,7 @@ use ev_engines::checkpoint::Epoch;
 
 use crate::frame::Frame;
 use crate::gate::FrameGate;
+use clients::Clients;
 use delay::Delays;
 use last::Last;
 
@@ -91,6 +93,7 @@ pub struct OutputHold {
     while_heard: OnceLock<Box<dyn FrameGate>>,
     delays: Mutex<Delays>,
     last: Mutex<Last>,
+    clients: Mutex<Clients>,
     notes_arrivals: AtomicBool,
     arrivals: Mutex<Last>,
     is_watched: AtomicBool,
@@ -285,6 +288,13 @@ impl OutputHold {
         }
     }
 
+    /// For how many clients frames of the present epoch wait, or have waited in the one before.
+    #[must_use]
+    pub fn waiting_clients(&self) -> u32 {
+        let count = self.clients.lock().unwrap_or_else(PoisonError::into_inner).count(self.turn_of_what_was_read());
+        count.try_into().unwrap_or(u32::MAX)
+    }
+
     /// How long the newest released frames were held. `None`: no frame was released yet.
     #[must_use]
     pub fn added_delay(&self) -> Option<AddedDelay> {
@@ -322,6 +332,8 @@ impl OutputHold {
     /// Notes that a frame of this turn waits for its epoch. Calls the callback if the frame is the first one.
     pub(crate) fn note_waits(&self, turn: Turn, frame: Frame<'_>) {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).note(turn, frame);
+        let Passing { connection, .. } = Passing::of(Direction::FromGuest, frame.bytes);
+        self.clients.lock().unwrap_or_else(PoisonError::into_inner).note(turn, connection);
         if self.told.fetch_max(turn.0, Ordering::SeqCst) < turn.0
             && let Some(callback) = self.on_waiting.get()
         {

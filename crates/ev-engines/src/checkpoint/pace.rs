@@ -16,10 +16,13 @@ pub struct PaceLimits {
     pub idle_max: Duration,
     /// The guest runs at least this many times as long as its last pause took, while nobody waits for what it sends.
     pub run_per_pause: u32,
-    /// The same while somebody waits, and it has more to do. With less its pauses and page faults take it more than those gain who wait.
+    /// The same for each client that waits, while the guest has more to do. So few clients get their answers soon, and many share a pause.
+    pub run_per_pause_and_client: u32,
+    /// The same with many clients. With less its pauses and page faults take it more than those gain who wait.
     pub run_per_pause_waiting: u32,
-    /// It then runs as long again, but at most for this time. A checkpoint costs a guest more than its pause: a fault for each page, and
-    /// cold caches. A database with many clients (pgbench of `cargo xtask bench checkpoint`) gains a tenth by this, and nothing by more.
+    /// It then runs for this time more. A checkpoint costs a guest more than its pause: a fault for each page, and cold caches. A database
+    /// with many clients (pgbench of `cargo xtask bench checkpoint`) gains a tenth by this, and nothing by more. If only disk writes or
+    /// a snapshot wait, the run is at most doubled.
     pub further_waiting_max: Duration,
     /// The same while somebody waits, and it rests: a pause takes it nothing then.
     pub run_per_pause_resting: u32,
@@ -38,6 +41,7 @@ impl Default for PaceLimits {
             idle: Duration::from_secs(1),
             idle_max: Duration::from_secs(4),
             run_per_pause: 9,
+            run_per_pause_and_client: 4,
             run_per_pause_waiting: 7,
             further_waiting_max: Duration::from_millis(35),
             run_per_pause_resting: 1,
@@ -56,6 +60,7 @@ pub struct Pace {
     began: Instant,
     last_pause: Duration,
     output_waits: bool,
+    clients: u32,
     rested: bool,
     /// When the guest was last let go on by a brake.
     braked: Option<Instant>,
@@ -70,6 +75,7 @@ impl Pace {
             began: now,
             last_pause: Duration::ZERO,
             output_waits: false,
+            clients: 0,
             rested: false,
             braked: None,
             stretch,
@@ -83,6 +89,10 @@ impl Pace {
 
     pub(super) fn output(&mut self) {
         self.output_waits = true;
+    }
+
+    pub(super) fn clients(&mut self, waiting: u32) {
+        self.clients = waiting;
     }
 
     pub(super) fn rested(&mut self) {
@@ -112,13 +122,21 @@ impl Pace {
         let ran = now.since(self.began);
         let least = match (self.output_waits, self.rested) {
             (true, true) => self.last_pause * self.limits.run_per_pause_resting,
-            (true, false) => {
-                let least = self.last_pause * self.limits.run_per_pause_waiting;
-                least + least.min(self.limits.further_waiting_max)
-            }
+            (true, false) => self.busy_run(),
             (false, _) => (self.last_pause * self.limits.run_per_pause).max(self.stretch.length()),
         };
         unconfirmed < self.limits.unconfirmed && ran >= least
+    }
+
+    /// How long a busy guest runs although output waits.
+    fn busy_run(&self) -> Duration {
+        let PaceLimits { run_per_pause_and_client, run_per_pause_waiting, further_waiting_max, .. } = self.limits;
+        let least = self.last_pause * run_per_pause_waiting;
+        let wanted = match self.clients {
+            0 => least * 2,
+            clients => self.last_pause.saturating_mul(clients.saturating_mul(run_per_pause_and_client)),
+        };
+        wanted.min(least + further_waiting_max)
     }
 
     /// Whether a checkpoint would be due if the guest rested now, and is not otherwise.
@@ -133,15 +151,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_busy_guest_that_somebody_waits_for_runs_longer_only_between_short_pauses() {
-        for (pause_ms, run_ms) in [(1, 14), (4, 56), (5, 70), (100, 735)] {
+    fn a_busy_guest_runs_four_pauses_for_each_waiting_client_up_to_a_limit() {
+        let without_clients = [(0, 1, 14), (0, 4, 56), (0, 5, 70), (0, 100, 735)];
+        let with_clients = [(1, 1, 4), (8, 1, 32), (64, 1, 42), (u32::MAX, 1, 42), (1, 100, 400), (2, 100, 735)];
+        for (clients, pause_ms, run_ms) in without_clients.into_iter().chain(with_clients) {
             let (start, ms) = (Instant::default(), Duration::from_millis);
             let mut pace = Pace::new(PaceLimits::default(), start);
             pace.captured(start, ms(pause_ms));
             pace.output();
+            pace.clients(clients);
             assert!(
                 !pace.is_due(start.after(ms(run_ms - 1)), 0) && pace.is_due(start.after(ms(run_ms)), 0),
-                "{pause_ms} ms"
+                "{clients} clients, {pause_ms} ms"
             );
         }
     }

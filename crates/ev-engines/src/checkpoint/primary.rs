@@ -76,6 +76,10 @@ pub enum Event {
     Wrote {
         pages: u32,
     },
+    /// So many clients wait for the guest's frames, or have done so in the epoch before.
+    Clients {
+        waiting: u32,
+    },
     /// The pause is over: the epoch's checkpoint is staged on this host and goes out by itself. Flushes that were answered
     /// during the pause are done on this host.
     Captured {
@@ -308,6 +312,7 @@ impl Primary {
             }
             Event::Filled { session } => self.filled |= self.session == Some(session),
             Event::Wrote { pages } => self.pace.wrote(now, pages),
+            Event::Clients { waiting } => self.pace.clients(waiting),
             Event::Captured { epoch, pause } => self.captured(now, epoch, pause),
             Event::CaptureFailed { held } => {
                 self.capturing = held;

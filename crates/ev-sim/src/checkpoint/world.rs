@@ -487,6 +487,7 @@ impl World {
             }
         }
         // The same many pages for some epochs, so that they get longer.
+        self.tell(Event::Clients { waiting: if epoch.0 % 5 < 2 { 1 } else { 64 } });
         self.tell(Event::Wrote { pages: if epoch.0 % 8 == 7 { 40_000 } else { 20_000 } });
         self.tell(Event::Captured { epoch, pause });
     }

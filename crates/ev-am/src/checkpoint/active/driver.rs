@@ -166,6 +166,7 @@ impl Driver {
             self.stats.sent(shipper.counters().pages(), shipper.counters().bytes());
             self.stats.filled(shipper.filled_bytes());
         }
+        self.count_clients();
         // A checkpoint that was under way has made the engine forget a snapshot's order.
         if self.work.as_ref().is_some_and(|work| work.has_many_disk_writes() || self.snapshots.is_wanted()) {
             self.tell(Event::OutputWaits);

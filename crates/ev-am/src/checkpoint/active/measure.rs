@@ -258,6 +258,8 @@ impl<'a> Run<'a> {
         let output_waits = has_frames || self.disk_bytes().saturating_sub(self.disk_bytes_before) >= EPOCH_DISK_BYTES;
         let rests = self.work.processors_rest();
         let would_rest = locked(&self.shared.clients).would_rest(boot_time(), rests);
+        let waiting = locked(&self.shared.clients).would_wait(has_frames);
+        self.model.tell(boot_time(), Event::Clients { waiting });
         self.model.tick(boot_time(), output_waits, would_rest);
         Ok(())
     }

@@ -45,7 +45,12 @@ impl Outlet {
 impl Driver {
     pub(super) fn output_waits(&mut self) {
         self.outlet.waits_since.get_or_insert_with(Instant::now);
+        self.count_clients();
         self.tell(Event::OutputWaits);
+    }
+
+    pub(super) fn count_clients(&mut self) {
+        self.tell(Event::Clients { waiting: self.spec.hold.waiting_clients() });
     }
 
     pub(super) fn let_out_until(&self, deadline: ev_core::time::Instant) {

@@ -40,6 +40,7 @@ impl Connection {
 pub struct Clients {
     connections: HashMap<u64, Connection>,
     rested_at: Option<Instant>,
+    answered_before: usize,
 }
 
 impl Clients {
@@ -61,8 +62,18 @@ impl Clients {
     }
 
     pub fn end_epoch(&mut self, now: Instant) {
+        self.answered_before = self.answered();
         self.connections.retain(|_, known| now.since(known.asked_at) < MEMORY);
         self.connections.values_mut().for_each(|known| known.is_answered = false);
+    }
+
+    fn answered(&self) -> usize {
+        self.connections.values().filter(|known| known.is_answered).count()
+    }
+
+    /// What [`ev_net::OutputHold::waiting_clients`] would say.
+    pub fn would_wait(&self, has_frames: bool) -> u32 {
+        self.answered().max(self.answered_before).max(has_frames.into()).try_into().unwrap_or(u32::MAX)
     }
 
     /// Whether the guest rests, or works only on requests that would not have come yet.
