@@ -18,6 +18,7 @@ fn nothing_that_was_seen_is_undone_and_memory_and_disk_belong_together() {
         assert!(protections > schedules && went_on > schedules / 10, "the faults do not bite: {total:?}");
         assert!(went_on_from_frozen > schedules / 50 && boots > schedules, "the faults do not bite: {total:?}");
         assert!(total.handed_over.min(total.released) > schedules / 5, "too few sessions are closed: {total:?}");
+        assert!(total.proposed_early > schedules / 200, "quick heartbeats decide too seldom: {total:?}");
         assert!(total.not_loaded > schedules / 50, "the faults do not bite: {total:?}");
         assert!(full_disks > schedules / 10, "the faults do not bite: {total:?}");
         assert!(failed_disks > schedules / 10, "the faults do not bite: {total:?}");

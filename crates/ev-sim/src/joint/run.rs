@@ -1,9 +1,13 @@
 //! One schedule: some seconds of faults, some without, and what must be so then.
 
+use std::time::Duration;
+
 use ev_core::availability::keeper::Event;
+use ev_core::availability::master::Missed;
 use ev_core::checkpoint::{Phase, Primary};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::MemberId;
+use ev_core::pool::Command;
 use ev_core::report::AmReport;
 use ev_core::vm::Level;
 
@@ -25,6 +29,8 @@ pub struct Summary {
     /// Guests that went on from memory, and of them those whose old host stood still.
     pub went_on: u64,
     pub went_on_from_frozen: u64,
+    /// Takeovers that were proposed because quick heartbeats had stopped.
+    pub proposed_early: u64,
     pub boots: u64,
     /// Epochs that a standby confirmed, and frames that left.
     pub confirmed: u64,
@@ -44,6 +50,7 @@ impl Summary {
         self.protections += other.protections;
         self.went_on += other.went_on;
         self.went_on_from_frozen += other.went_on_from_frozen;
+        self.proposed_early += other.proposed_early;
         self.boots += other.boots;
         self.confirmed += other.confirmed;
         self.seen += other.seen;
@@ -88,11 +95,14 @@ impl World {
         if self.now_ms.is_multiple_of(100) {
             self.heartbeats();
         }
+        if self.is_quick {
+            self.quick_heartbeats();
+        }
         for index in 0..2 {
             if self.nodes[index].life != Life::Up {
                 continue;
             }
-            if self.now_ms.is_multiple_of(50) {
+            if self.now_ms.is_multiple_of(if self.is_quick { 20 } else { 50 }) {
                 self.tick_master(index);
             }
             if self.nodes[index].am.is_none() && self.rng.per_mille(20) {
@@ -122,7 +132,7 @@ impl World {
             return;
         }
         let lost = *self.leader_lost_ms.get_or_insert(self.now_ms);
-        if self.now_ms - lost < self.rng.within(300..1_000) {
+        if self.now_ms - lost < self.rng.within(if self.is_quick { 100..200 } else { 300..1_000 }) {
             return;
         }
         let preferred = usize::from(self.rng.per_mille(500));
@@ -141,8 +151,16 @@ impl World {
         if self.leader != Some(index) && self.rng.per_mille(100) {
             self.nodes[index].master.deposed();
         }
-        let mut commands = Vec::new();
-        self.nodes[index].master.tick(now, self.now_ms, &self.state, &mut commands);
+        let (mut commands, master) = (Vec::new(), &mut self.nodes[index].master);
+        for vm in master.doubted(now, &self.state).into_iter().filter(|_| self.is_quick) {
+            // Whether it is true or not, no harm may come of it.
+            master.standby_heard_quick(vm, now.before(Duration::from_millis(self.rng.within(0..300))));
+        }
+        master.tick(now, self.now_ms, &self.state, &mut commands);
+        let active = self.state.vms[&VM].authority.active;
+        let is_quick = active.is_some_and(|active| master.missed(now, active, &self.state) == Some(Missed::Quick));
+        self.summary.proposed_early +=
+            u64::from(is_quick && commands.iter().any(|one| matches!(one, Command::VmAuthority { .. })));
         let term = self.term;
         for command in commands {
             self.send(InFlight::Commit { by: index, term, command });

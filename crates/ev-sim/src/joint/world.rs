@@ -60,6 +60,8 @@ pub(super) struct World {
     pub calm: bool,
     /// Only moves and changes of the level happen in this schedule.
     pub is_faultless: bool,
+    /// The hosts send quick heartbeats.
+    pub is_quick: bool,
     traces: bool,
 }
 
@@ -111,6 +113,7 @@ impl World {
             summary: Summary::default(),
             calm: false,
             is_faultless: seed.is_multiple_of(10),
+            is_quick: seed % 5 == 2,
             traces: std::env::var_os("EVENKEEL_TRACE").is_some(),
         };
         // The other schedules have a pool of an earlier release.
@@ -299,6 +302,16 @@ impl World {
             }
             if both_up && !self.private_cut {
                 self.nodes[to].master.heartbeat(now, sender, Path(1));
+            }
+        }
+    }
+
+    pub(super) fn quick_heartbeats(&mut self) {
+        for (from, to) in [(0, 1), (1, 0)] {
+            let both_up = self.nodes[from].life == Life::Up && self.nodes[to].life == Life::Up;
+            if self.connected(from, to) || both_up && !self.private_cut {
+                let (sender, now) = (self.nodes[from].id, self.nodes[to].clock(self.now_ms));
+                self.nodes[to].master.quick_heartbeat(now, sender);
             }
         }
     }

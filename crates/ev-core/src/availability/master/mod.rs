@@ -59,6 +59,8 @@ mod tests_memory;
 #[cfg(test)]
 mod tests_moves;
 #[cfg(test)]
+mod tests_quick;
+#[cfg(test)]
 mod tests_reboots;
 #[cfg(test)]
 mod tests_receivers;
@@ -85,6 +87,7 @@ use crate::troubles::Answered;
 pub use ev_types::continuation::Branch;
 pub use findings::Fork;
 pub use hosts::{HostView, Path};
+pub use steady::{Missed, quick_partners};
 pub use storage::{FolderView, Storage};
 
 /// The answer to [`Master::renew`].
@@ -150,6 +153,18 @@ impl Master {
         self.seen.steady.hear(now, host);
     }
 
+    /// A quick heartbeat came in, on any path. Each one must be told, because the gaps between them count.
+    pub fn quick_heartbeat(&mut self, now: Instant, host: HostId) {
+        self.seen.steady.hear_quick(now, host);
+    }
+
+    /// Whether the quick heartbeats of a host have just stopped. Then call [`Self::decide`] every few milliseconds. A pool master
+    /// also speaks to all voters, because that host may only be cut off, and may ask for their votes soon.
+    #[must_use]
+    pub fn is_wary(&self, now: Instant) -> bool {
+        self.seen.steady.is_wary(now)
+    }
+
     /// Whether a host counts as dead. The master itself is alive; so is everyone for the detection time after it began, or stood
     /// still itself.
     #[must_use]
@@ -172,14 +187,25 @@ impl Master {
 
     /// When the VM's standby on this host last heard the active Availability Manager.
     pub fn standby_heard(&mut self, vm: VmId, at: Instant) {
-        self.seen.steady.standby_heard(vm, at);
+        self.seen.steady.standby_heard(vm, at, false);
+    }
+
+    /// The same, for an Availability Manager that speaks every 25 ms.
+    pub fn standby_heard_quick(&mut self, vm: VmId, at: Instant) {
+        self.seen.steady.standby_heard(vm, at, true);
     }
 
     /// Whether this host should hurry to replace the pool master: that one has just fallen silent, and a guest of it could continue here.
     /// Of several such hosts only the first one hurries, so that they do not split the votes.
     #[must_use]
     pub fn misses(&self, now: Instant, master: HostId, state: &PoolState) -> bool {
-        self.seen.at(now, state).misses(master)
+        self.missed(now, master, state).is_some()
+    }
+
+    /// The same, with the reason.
+    #[must_use]
+    pub fn missed(&self, now: Instant, master: HostId, state: &PoolState) -> Option<Missed> {
+        self.seen.at(now, state).missed_master(master)
     }
 
     /// Which voters gave no answer when they were last asked.
