@@ -19,9 +19,8 @@ use crate::types::Metrics;
 
 /// How often the situation is looked at.
 const TICK: Duration = Duration::from_millis(25);
-/// The same while a guest waits for the election, and for this long after the pool master was last missed.
+/// The same while a guest waits for the election.
 const HURRIED_TICK: Duration = Duration::from_millis(3);
-const HURRY_TIME: Duration = Duration::from_millis(100);
 /// How long the others have to say how they stand.
 const STANDING_TIMEOUT: Duration = Duration::from_millis(250);
 /// A leader that no majority has confirmed for this long does not call itself one any more.
@@ -32,10 +31,13 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut spread = random_below(shared.election_times().spread);
     loop {
-        if hurries(&shared) {
+        if shared.hurry.is_on() {
             tick.reset_after(HURRIED_TICK);
         }
-        tick.tick().await;
+        tokio::select! {
+            _ = tick.tick() => {}
+            () = shared.hurry.begins() => {}
+        }
         let times = shared.election_times();
         let metrics = shared.metrics();
         publish_leadership(&shared, &metrics);
@@ -70,6 +72,7 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
             }
             // Time for the election; then it is tried again.
             shared.hear();
+            shared.hurry.stands();
         }
     }
 }
@@ -83,12 +86,9 @@ fn situation(shared: &Shared, metrics: &Metrics, spread: Duration) -> Situation 
         voter_sets: sets.iter().map(|set| set.iter().copied().map(MemberId).collect()).collect(),
         silent: shared.silence(),
         spread,
-        hurries: hurries(shared),
+        hurries: shared.hurry.is_on(),
+        is_early: shared.hurry.is_early(),
     }
-}
-
-fn hurries(shared: &Shared) -> bool {
-    shared.missed_at().is_some_and(|at| at.elapsed() < HURRY_TIME)
 }
 
 fn publish_leadership(shared: &Shared, metrics: &Metrics) {

@@ -38,8 +38,12 @@ pub struct ElectionTimes {
 
 /// Voters of earlier releases refuse candidates for almost this long after they heard a leader, whatever the settings say.
 pub const DETECTION_MIN: Duration = Duration::from_millis(400);
-/// The same for voters that tell their silence. A vote must also arrive within this time, so a shorter one would fail on slow disks.
+/// The same for voters that tell their silence. A candidate waits almost as long for their votes, which a slow disk delays.
 pub const HURRIED: Duration = Duration::from_millis(325);
+/// The same for voters that vote early.
+pub const EARLY: Duration = Duration::from_millis(105);
+/// A host that misses quick heartbeats has not heard the leader for at least this long. The leader can outlive its last one by 10 ms.
+const UNHEARD: Duration = Duration::from_millis(85);
 /// See [`ElectionTimes::spread`].
 const SPREAD: Duration = Duration::from_millis(100);
 /// How long one without a vote hears no leader before it asks the voters: nobody waits for it.
@@ -70,6 +74,8 @@ pub struct Situation {
     pub spread: Duration,
     /// The leader's own heartbeats have stopped too, and a guest waits for the election. No other host hurries then.
     pub hurries: bool,
+    /// It hurries because quick heartbeats have stopped. A leader that is only cut off from it has just spoken to the other voters.
+    pub is_early: bool,
 }
 
 impl Situation {
@@ -100,7 +106,9 @@ pub fn step(situation: &Situation, times: &ElectionTimes) -> Step {
     }
     let patience = match situation.role {
         _ if !situation.votes() => LEARNERS_PATIENCE,
-        Role::Host if situation.hurries && situation.silent >= HURRIED => return Step::Ask,
+        Role::Host if situation.hurries && situation.silent >= if situation.is_early { UNHEARD } else { HURRIED } => {
+            return Step::Ask;
+        }
         Role::Host => times.detection,
         Role::Quorum => times.rescue,
     };
@@ -124,7 +132,8 @@ pub fn may_stand(situation: &Situation, last_log: Option<LogPosition>, answers: 
         return false;
     }
     let consents = |answer: &&Answer| {
-        let is_late = answer.standing.silent_ms.is_some_and(|ms| Duration::from_millis(ms) >= HURRIED);
+        let patience = if situation.is_early && answer.standing.votes_early { EARLY } else { HURRIED };
+        let is_late = answer.standing.silent_ms.is_some_and(|ms| Duration::from_millis(ms) >= patience);
         let hears_none = answer.standing.leader.is_none() || situation.hurries && is_late;
         hears_none && answer.standing.last_log <= last_log && answer.doubt.is_none()
     };
@@ -152,6 +161,7 @@ mod tests {
             silent: Duration::from_millis(silent_ms),
             spread: Duration::ZERO,
             hurries: false,
+            is_early: false,
         }
     }
 
@@ -163,6 +173,7 @@ mod tests {
         let standing = Standing {
             leader: leader.map(MemberId),
             silent_ms: None,
+            votes_early: false,
             term: 1,
             last_log: position(index),
             shown: None,
@@ -215,6 +226,19 @@ mod tests {
         let stands = [None, Some(324), Some(325)].map(|silent_ms| may_stand(&me(325), position(5), &voter(silent_ms)));
         assert_eq!(stands, [false, false, true]);
         assert!(!may_stand(&situation(Role::Host, 600), position(5), &voter(Some(399))));
+    }
+
+    #[test]
+    fn after_quick_heartbeats_a_host_asks_at_once_and_waits_only_for_voters_of_earlier_releases() {
+        let me = |is_early| Situation { hurries: true, is_early, ..situation(Role::Host, 95) };
+        assert_eq!(step(&me(true), &ElectionTimes::of(DETECTION_MIN)), Step::Ask);
+        let stands = |is_early, votes_early, silent_ms| {
+            let answer = answer(3, Role::Quorum, Some(1), 5);
+            let standing = Standing { silent_ms: Some(silent_ms), votes_early, ..answer.standing };
+            may_stand(&me(is_early), position(5), &[Answer { standing, ..answer }])
+        };
+        assert_eq!([stands(true, true, 104), stands(true, true, 105)], [false, true]);
+        assert_eq!([stands(true, false, 324), stands(false, true, 324)], [false, false]);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use crate::pulse::PulseKeeper;
+use crate::runtime::VOTE_TIME;
 use crate::store::json;
 use crate::types::{NodeId, TypeConfig, addresses_of};
 
@@ -228,9 +229,9 @@ impl RaftNetwork<TypeConfig> for Route {
         self.rpc(RaftKind::InstallSnapshot, &rpc, &option).await
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<NodeId>, option: RPCOption) -> RpcResult<VoteResponse<NodeId>> {
+    async fn vote(&mut self, rpc: VoteRequest<NodeId>, _: RPCOption) -> RpcResult<VoteResponse<NodeId>> {
         let canvass = Canvass { request: rpc, shown: Some(self.pulses.stands_before(self.member)) };
-        self.rpc(RaftKind::Vote, &canvass, &option).await
+        self.rpc(RaftKind::Vote, &canvass, &RPCOption::new(VOTE_TIME)).await
     }
 
     fn backoff(&self) -> Backoff {

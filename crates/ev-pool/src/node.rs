@@ -23,8 +23,9 @@ use tokio::time::Instant;
 use crate::alone::{self, AloneError};
 use crate::disk::DiskWatch;
 use crate::driver;
-use crate::election::{ElectionTimes, HURRIED};
+use crate::election::ElectionTimes;
 use crate::histories::{self, Histories};
+use crate::hurry::Hurry;
 use crate::kept::{self, Kept};
 use crate::keys;
 use crate::log::Log;
@@ -32,6 +33,7 @@ use crate::machine::{Machine, Views};
 use crate::network::Network;
 use crate::pulse::{self, PulseKeeper};
 use crate::quorum_leads::Incoming;
+use crate::runtime::VOTE_TIME_SET;
 use crate::silent::Silent;
 use crate::store::{self, OpenError};
 use crate::support;
@@ -180,8 +182,7 @@ pub(crate) struct Shared {
     heard: Mutex<Instant>,
     /// When this member last was the master. A master hears no leader.
     pub led_at: Mutex<Instant>,
-    /// See [`PoolNode::miss_master`].
-    missed_at: Mutex<Option<Instant>>,
+    pub hurry: Hurry,
     /// The pool does not know this host's key yet, so nobody would carry out what it signs.
     pub cant_lead: AtomicBool,
     /// See [`PoolNode::stand_back`].
@@ -276,7 +277,7 @@ impl PoolNode {
             histories: Histories::default(),
             heard: Mutex::new(Instant::now()),
             led_at: Mutex::new(Instant::now()),
-            missed_at: Mutex::new(None),
+            hurry: Hurry::default(),
             cant_lead: AtomicBool::new(false),
             stands_back: AtomicBool::new(false),
             standing_down: AtomicBool::new(false),
@@ -330,11 +331,6 @@ impl PoolNode {
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.subscribe()
-    }
-
-    /// The pool master's heartbeats have stopped, and a guest waits for the next master. Call this again for as long as that holds.
-    pub fn miss_master(&self) {
-        *self.shared.missed_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// The pool master, if one is known and was heard lately, and where its peer port is.
@@ -496,9 +492,9 @@ fn raft_config(me: Peer, times: &RaftTimes) -> openraft::Config {
     openraft::Config {
         cluster_name: me.pool.to_string(),
         heartbeat_interval: ms(times.heartbeat),
-        // A candidate waits for votes for the first of these. Voters refuse candidates for the second one after hearing a leader.
-        election_timeout_min: ms(HURRIED) - 5,
-        election_timeout_max: ms(HURRIED) - 4,
+        election_timeout_min: ms(VOTE_TIME_SET),
+        // Voters refuse candidates for this long after hearing a leader.
+        election_timeout_max: ms(VOTE_TIME_SET) + 1,
         enable_elect: false,
         install_snapshot_timeout: 2_000,
         max_payload_entries: APPEND_ENTRIES_MAX,
@@ -548,10 +544,6 @@ impl Shared {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).elapsed()
     }
 
-    pub(crate) fn missed_at(&self) -> Option<Instant> {
-        *self.missed_at.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Start the wait for the leader anew.
     pub(crate) fn hear(&self) {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
@@ -578,6 +570,7 @@ impl Shared {
         Standing {
             leader: leader.filter(|leader| leads || *leader != self.me.member),
             silent_ms: u64::try_from(self.silence().as_millis()).ok().filter(|_| !leads),
+            votes_early: true,
             term: metrics.current_term,
             last_log: self.log.last_log_id().map(position_of),
             shown: Some(self.pulses.shown_to(asking)),

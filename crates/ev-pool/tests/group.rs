@@ -50,6 +50,37 @@ async fn the_dead_masters_place_is_taken_and_it_comes_back_as_a_follower() {
     pool.note(&returned, "from the returned one").await;
 }
 
+/// The voter hears the master every 150 ms, which is too often for an election by any other rule.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_host_that_misses_quick_heartbeats_gets_a_vote_without_the_voters_wait() {
+    let pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    let (first, _) = pool.master().await;
+    let other = pool.node(3 - first);
+    let voters_term = || pool.node(3).status().leadership.term;
+    let before = voters_term();
+    wait_until("the voter's vote", || {
+        // The members of a new pool still propose changes, and a host that lacks one gets no vote.
+        if other.status().last_log < pool.node(3).status().last_log {
+            pool.heal();
+        } else {
+            pool.cut(1, 2);
+            other.miss_master_early();
+        }
+        voters_term() > before
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_may_take_longer_for_its_vote_than_it_waits_for_a_silent_master() {
+    let mut pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    let (first, _) = pool.master().await;
+    *pool.vote_time.lock().unwrap() = ev_pool::election::EARLY + Duration::from_millis(30);
+    pool.kill(first).await;
+    let (_, master) = pool.master().await;
+    pool.note(&master, "with a slow vote").await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_stands_back_votes_but_does_not_lead() {
     let pool = TestPool::of(&[HOST, HOST, QUORUM]).await;

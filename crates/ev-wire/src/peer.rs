@@ -253,6 +253,9 @@ pub struct Standing {
     /// For how long it has not heard a leader. `None`: it leads, or is an older version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
+    /// It votes when it has not heard a leader for 105 ms. An older version waits for 325 ms.
+    #[serde(default)]
+    pub votes_early: bool,
     pub term: u64,
     /// Position of the last entry in its log: term and node of the leader that wrote it, and index.
     pub last_log: Option<LogPosition>,

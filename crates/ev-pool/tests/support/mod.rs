@@ -13,7 +13,7 @@ use ev_core::pool::{
 };
 use ev_pool::{PoolNode, PoolNodeConfig, RaftTimes, Reconciled};
 use ev_wire::identity::{Identity, Peer, PoolAuthority, Role, create_authority, new_key_and_request, sign_request};
-use ev_wire::peer::{PeerRequest, PeerResponse};
+use ev_wire::peer::{PeerRequest, PeerResponse, RaftKind};
 use ev_wire::transport::{BoxFuture, PeerHandler, PeerServer};
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpSocket};
@@ -42,6 +42,8 @@ pub struct TestPool {
     pub members: BTreeMap<u64, TestMember>,
     pub cuts: Cuts,
     unheard: Unheard,
+    /// How long each vote takes, as on a slow disk.
+    pub vote_time: Arc<Mutex<Duration>>,
     /// The feature level of the programs that are started from now on.
     pub supports: FeatureLevel,
     pub times: RaftTimes,
@@ -60,6 +62,7 @@ struct Lossy {
     node: PoolNode,
     cuts: Cuts,
     unheard: Unheard,
+    vote_time: Arc<Mutex<Duration>>,
 }
 
 impl PeerHandler for Lossy {
@@ -72,6 +75,10 @@ impl PeerHandler for Lossy {
             }
             if self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
                 std::future::pending::<()>().await;
+            }
+            if matches!(request, PeerRequest::Raft { kind: RaftKind::Vote, .. }) {
+                let vote_time = *self.vote_time.lock().unwrap();
+                tokio::time::sleep(vote_time).await;
             }
             let answer = self.node.answer(from, request).await;
             if self.cuts.lock().unwrap().contains(&(me, from.member.0)) {
@@ -97,7 +104,8 @@ impl TestPool {
         let authority = create_authority(id).unwrap();
         let (members, cuts, supports) = (BTreeMap::new(), Cuts::default(), FeatureLevel::SUPPORTED);
         let (times, unheard) = (RaftTimes::default(), Unheard::default());
-        Self { id, authority, members, cuts, unheard, supports, times, folder: TempDir::new().unwrap() }
+        let vote_time = Arc::default();
+        Self { id, authority, members, cuts, unheard, vote_time, supports, times, folder: TempDir::new().unwrap() }
     }
 
     /// One member that leads a pool whose state names it.
@@ -233,7 +241,7 @@ impl TestPool {
         let config = PoolNodeConfig { dir, identity, times, supports, was_member };
         let node = PoolNode::start(config).await.unwrap();
         let (cuts, unheard) = (Arc::clone(&self.cuts), Arc::clone(&self.unheard));
-        let handler = Arc::new(Lossy { node: node.clone(), cuts, unheard });
+        let handler = Arc::new(Lossy { vote_time: Arc::clone(&self.vote_time), node: node.clone(), cuts, unheard });
         let server = PeerServer::start(listener, one.identity.server_config(), handler).unwrap();
         one.running = Some((node, server));
     }
