@@ -15,8 +15,9 @@ use ev_wire::am::Measured;
 use crate::checkpoint::stats::{micros, percentile};
 
 pub const SESSION: Session = Session(0);
-/// The time that a standby is assumed to need from a checkpoint's last byte to its confirmation.
-const STANDBY_TIME: Duration = Duration::from_micros(500);
+/// From a checkpoint's last byte to its confirmation, a standby is assumed to need half as long as the pause, and at least this.
+/// Both grow with the number of pages, and on a slower machine.
+const STANDBY_TIME_MIN: Duration = Duration::from_micros(500);
 /// A sample with this many values drops every second one.
 const VALUES_MAX: usize = 8_192;
 
@@ -138,7 +139,7 @@ impl Model {
     /// The link has carried the oldest checkpoint.
     pub fn sent(&mut self, at: Instant) {
         let Some(Unsent { epoch, captured_at, pause, frames }) = self.unsent.pop_front() else { return };
-        let confirmed_at = at.after(STANDBY_TIME + self.round_trip);
+        let confirmed_at = at.after(STANDBY_TIME_MIN.max(pause / 2) + self.round_trip);
         self.confirmations.push_back((confirmed_at, epoch));
         self.tally.lags.add(confirmed_at.since(captured_at));
         self.tally.frames += frames.count;
@@ -182,7 +183,7 @@ mod tests {
         let (busy, resting) = (predicted(false, MS), predicted(true, MS));
         assert!((13_000..=14_000).contains(&busy.wait_median_us), "{busy:?}");
         assert!(resting.wait_median_us <= 1_000, "{resting:?}");
-        assert_eq!(busy.latency_median_us, busy.wait_median_us + 3_000 + micros(STANDBY_TIME));
+        assert_eq!(busy.latency_median_us, busy.wait_median_us + 4_000, "pause, standby and round trip");
         assert!((65..=68).contains(&busy.stood_still_permille), "{busy:?}");
     }
 
