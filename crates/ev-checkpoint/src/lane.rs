@@ -42,6 +42,8 @@ pub enum LaneMessage {
     },
     /// Active: a reading of its clock, several times a second.
     Clock { session: Session, reading: Instant },
+    /// Active: it runs. Sent every 25 ms while the standby holds the memory, and not answered. An older program does not send it.
+    Alive { session: Session },
     /// Active: when, by its clock, the guest was stopped for the checkpoint at the end of an epoch. Only the guest's own clock depends on it.
     Stopped { session: Session, epoch: Epoch, reading: Instant },
     /// Active: TCP frames that the guest sent in this epoch or before, each in Base64. The standby sends them again at a takeover.

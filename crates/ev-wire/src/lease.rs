@@ -33,6 +33,8 @@ const MAGIC: [u8; 4] = *b"EVLS";
 const VERSION: u32 = 1;
 /// The pool master wants a report.
 const REPORT_WANTED: u32 = 1;
+/// The active Availability Manager speaks every 25 ms.
+const SPEAKS_OFTEN: u32 = 2;
 /// A reader can see a half of what is being written; its checksum is wrong then.
 const READ_ATTEMPTS: u32 = 3;
 
@@ -46,7 +48,7 @@ const READ_ATTEMPTS: u32 = 3;
 /// | 24 | 8 | generation of the record that this is about |
 /// | 32 | 8 | `alive`, `heard`: when it was written; `lease`: when it was asked for. Boot-time clock, in nanoseconds |
 /// | 40 | 8 | length of the lease in milliseconds; 0: none |
-/// | 48 | 4 | 1: the pool master wants a report |
+/// | 48 | 4 | 1: the pool master wants a report; 2: the active side speaks every 25 ms |
 /// | 52 | 4 | CRC-32C of all before |
 #[derive(Debug, Clone, Copy, PartialEq, Eq, FromBytes, IntoBytes, KnownLayout, Immutable, Unaligned)]
 #[repr(C)]
@@ -204,10 +206,25 @@ impl HeardFile {
         self.0.write(&Raw::new(self.0.boot, Generation(0), at, 0, 0))
     }
 
+    /// The same, of an active side that speaks every 25 ms.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn note_quick(&self, at: Instant) -> io::Result<()> {
+        self.0.write(&Raw::new(self.0.boot, Generation(0), at, 0, SPEAKS_OFTEN))
+    }
+
+    /// The last note, and whether it is of [`Self::note_quick`].
+    #[must_use]
+    pub fn last_with_pace(run_dir: &Path) -> Option<(Instant, bool)> {
+        let raw = NoteFile::open(&run_dir.join(HEARD_FILE)).ok()?.read()?;
+        Some((Instant(raw.at.get()), raw.flags.get() & SPEAKS_OFTEN != 0))
+    }
+
     /// The last note. `None`: there is none, or the standby is of an older release.
     #[must_use]
     pub fn last(run_dir: &Path) -> Option<Instant> {
-        Some(Instant(NoteFile::open(&run_dir.join(HEARD_FILE)).ok()?.read()?.at.get()))
+        Self::last_with_pace(run_dir).map(|(at, _)| at)
     }
 }
 

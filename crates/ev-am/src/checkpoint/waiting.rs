@@ -210,6 +210,8 @@ struct Held {
     /// When the guest was stopped for the newest epochs, by the active host's clock.
     stopped: BTreeMap<Epoch, Instant>,
     clock: PartnerClock,
+    /// The active side sends [`LaneMessage::Alive`].
+    hears_alive: bool,
     frames: LastFrames<String>,
     stranded: loading::Stranded,
     loading: Option<loading::Loading>,
@@ -433,6 +435,7 @@ impl Driver {
             decided,
             stopped,
             clock,
+            hears_alive: false,
             frames,
             stranded: loading::Stranded::default(),
             loading: None,

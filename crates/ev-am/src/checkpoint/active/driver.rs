@@ -32,6 +32,7 @@ use super::timer::Timer;
 use super::troubles::Troubles;
 use super::work::{self, Inner, Pending, Started, Work};
 use super::{ActiveNotice, ActiveSpec, End, Obstacle, Order, Origin};
+use crate::beat;
 use crate::checkpoint::stats::{Board, Stats};
 use crate::checkpoint::turns::Turn;
 use crate::checkpoint::{QUEUE_MAX, all};
@@ -44,6 +45,8 @@ const TICK_OFF: Duration = Duration::from_secs(1);
 /// A guest that has answered is likely to rest soon. So for this long, it is looked at more often.
 pub(super) const SOON: Duration = Duration::from_millis(3);
 pub(super) const TICK_SOON: Duration = Duration::from_micros(250);
+/// The standby's host takes a longer silence for a death (ADR 91).
+const ALIVE_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Each part keeps its fields to itself.
 struct Driver {
@@ -107,8 +110,10 @@ impl Driver {
             self.finish_earlier_flushes();
         }
         let timer = Timer::new();
+        let mut alive = beat::interval(ALIVE_INTERVAL);
         loop {
             let tick = self.tick_time();
+            let may_be_taken_over = matches!(self.engine().phase(), Phase::Joining | Phase::Protected | Phase::Closing);
             tokio::select! {
                 order = inbox.orders.recv() => match order {
                     Some(order) => self.obey(order),
@@ -121,6 +126,7 @@ impl Driver {
                 },
                 Some(notice) = inbox.shipped.recv() => self.on_ship(notice),
                 () = self.outlet.frame_waits() => self.output_waits(),
+                _ = alive.tick(), if may_be_taken_over => self.say_alive(),
                 () = timer.sleep(tick) => {}
             }
             self.tick();

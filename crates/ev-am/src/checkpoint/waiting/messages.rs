@@ -44,8 +44,10 @@ impl Driver {
             LaneMessage::Clock { session, reading } => {
                 if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
                     held.clock.heard(reading, boot_time());
-                    // An old note is ignored.
-                    let _ = self.spec.heard.as_ref().map(|file| file.note(boot_time()));
+                    if !held.hears_alive {
+                        // An old note is ignored.
+                        let _ = self.spec.heard.as_ref().map(|file| file.note(boot_time()));
+                    }
                 } else if let Some(lane) = &self.lane {
                     lane.send(LaneMessage::Preparing { session });
                 }
@@ -55,6 +57,12 @@ impl Driver {
                 self.tell(StandbyEvent::Clock { session, reading });
                 if self.engine.decided() == decided {
                     self.why = before;
+                }
+            }
+            LaneMessage::Alive { session } => {
+                if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
+                    held.hears_alive = true;
+                    let _ = self.spec.heard.as_ref().map(|file| file.note_quick(boot_time()));
                 }
             }
             LaneMessage::Load { session, epoch } => self.tell(StandbyEvent::Load { session, epoch }),

@@ -60,6 +60,12 @@ impl Streams {
 }
 
 impl Driver {
+    pub(super) fn say_alive(&self) {
+        if let (Some(lane), Some(work)) = (&self.streams.lane, &self.work) {
+            lane.send(LaneMessage::Alive { session: work.session() });
+        }
+    }
+
     pub(super) fn take_lane(&mut self, stream: Stream) {
         self.streams.lanes += 1;
         self.unlink(End::LaneReplaced);
