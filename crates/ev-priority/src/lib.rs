@@ -9,8 +9,10 @@
 //!
 //! Each QEMU has a session of its own. So without the first step twenty busy guests get twenty times as much as `evd`, whatever its
 //! threads' nice values are. Real-time scheduling would do the same, but a daemon that does not stop working would then stop the host.
+//! So only the thread for heartbeats gets it: see [`real_time`].
 
 pub mod memory;
+pub mod real_time;
 
 use std::io::ErrorKind;
 use std::path::Path;

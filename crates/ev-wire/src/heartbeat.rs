@@ -14,6 +14,10 @@ pub const HEARTBEAT_BYTES: usize = 96;
 /// Longest datagram that a later version may send. A longer one is cut off by the socket and then not valid.
 pub const HEARTBEAT_BYTES_MAX: usize = 512;
 const MAC_BYTES: usize = 32;
+/// Added to the path of a quick heartbeat. These have a sequence of their own. Older programs ignore them, because the path is wrong.
+pub const QUICK: u16 = 0x8000;
+/// Added too while the sender loses the receiver's quick heartbeats on that path.
+pub const LOSING: u16 = 0x4000;
 
 /// The pool's key for heartbeats, derived from a secret that only its hosts know.
 #[derive(Clone)]
@@ -50,7 +54,7 @@ pub struct Heartbeat {
     pub pool: PoolId,
     /// Who sends.
     pub host: MemberId,
-    /// Which path it is sent over: 0 management, 1 and up the private links, by the sender's numbering.
+    /// Which path it is sent over: 0 management, 1 and up the private links, by the sender's numbering. See also [`QUICK`].
     pub path: u16,
     pub beat: Beat,
     /// The newest heartbeat that the sender has received from the receiver on this path. Programs below feature level 4 do not say it.

@@ -67,6 +67,7 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     findings.extend([vlans(trial::vlans().await), detours(trial::tunnels().await)]);
     findings.extend([bridged_frames(firewall::find()), uplink_managers(config)]);
     findings.extend([io_uring(guest_support::io_uring_trouble()), control_groups()]);
+    findings.push(real_time(&ev_priority::real_time::try_out()));
     findings.push(swap(&read("/proc/swaps"), may_swap_daemon(config)));
     findings.extend([clock(), ports(config), room(&config.state_dir), console(ev_console::is_included())]);
     findings
@@ -109,6 +110,18 @@ fn io_uring(trouble: Option<String>) -> Finding {
     match trouble {
         None => finding("io-uring", CheckResult::Ok, "the disks of VMs can use io_uring", None),
         Some(why) => finding("io-uring", CheckResult::Failed, why, Some(guest_support::ALLOW_IO_URING)),
+    }
+}
+
+fn real_time(trial: &std::io::Result<()>) -> Finding {
+    match trial {
+        Ok(()) => finding("real-time", CheckResult::Ok, "heartbeats can have real-time priority", None),
+        Err(why) => {
+            let text = format!(
+                "heartbeats can't have real-time priority, so Level 3 notices this host's death after 275 ms instead of 100: {why}"
+            );
+            finding("real-time", CheckResult::Warning, text, None)
+        }
     }
 }
 

@@ -171,7 +171,7 @@ async fn listen_on_private_link(member: Arc<Member>, address: SocketAddr) {
 /// Everything that runs while this host is a member.
 fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inbox: uplinks::handle::Inbox) {
     let config = &app.config;
-    let targets = watch::Sender::new(Targets::new());
+    let (targets, quick) = (watch::Sender::new(Targets::new()), watch::Sender::default());
     let addresses = std::iter::once(config.management_address).chain(config.private_addresses.iter().copied());
     let heart = heartbeats::start(&Heart {
         pool: member.pool,
@@ -180,6 +180,7 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
         addresses: addresses.collect(),
         port: config.heartbeat_port,
         targets: targets.subscribe(),
+        quick: quick.subscribe(),
         ear: Arc::clone(&member.ear),
         has_twin: member.looked.twin(),
     });
@@ -188,7 +189,7 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
     let tasks = &mut running.tasks;
     let (app, member) = (|| Arc::clone(app), || Arc::clone(member));
     tasks.spawn(master::run(app(), member(), engine));
-    tasks.spawn(heartbeat_targets::follow(member(), targets));
+    tasks.spawn(heartbeat_targets::follow(member(), targets, quick));
     tasks.spawn(consensus_group::reconcile(member()));
     tasks.spawn(isolation::watch(app(), member()));
     tasks.spawn(host_status::watch(app(), member()));

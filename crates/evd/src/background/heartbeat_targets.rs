@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use ev_core::availability::master::quick_partners;
 use ev_core::ids::HostId;
 use ev_core::pool::PoolState;
 use tokio::sync::watch;
@@ -28,7 +29,7 @@ fn answering(state: &PoolState) -> BTreeSet<HostId> {
 }
 
 /// Runs until the task is ended.
-pub async fn follow(member: Arc<Member>, targets: watch::Sender<Targets>) {
+pub async fn follow(member: Arc<Member>, targets: watch::Sender<Targets>, quick: watch::Sender<BTreeSet<HostId>>) {
     // A host that is heard can be given guests.
     let mut twin = member.looked.twin();
     tokio::select! {
@@ -45,6 +46,7 @@ pub async fn follow(member: Arc<Member>, targets: watch::Sender<Targets>) {
             *old = new;
             changed
         });
+        quick.send_replace(quick_partners(&state, member.host));
         if states.changed().await.is_err() {
             return;
         }

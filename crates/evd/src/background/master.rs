@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_core::availability::master::{Master, Path, Renewed, Storage};
+use ev_core::availability::master::{Master, Missed, Path, Renewed, Storage};
 use ev_core::ids::{Generation, HostId, MemberId, VmId};
 use ev_core::pool::{Command, Outcome, PoolState, Refusal};
 use ev_core::report::AmReport;
@@ -26,6 +26,10 @@ use crate::pool::member::Member;
 /// How often the engine looks at what the guests need, and how often also at what people are to be told.
 const TICK: Duration = Duration::from_millis(25);
 const TELL_INTERVAL: Duration = Duration::from_millis(200);
+/// The same as [`TICK`] while the quick heartbeats of a host are overdue.
+const WARY_TICK: Duration = Duration::from_millis(4);
+/// The log has each gap of this length between quick heartbeats, because it can explain a slower takeover.
+const LOGGED_GAP: Duration = Duration::from_millis(50);
 /// How long one proposal may take; the engine makes it again.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the voters are asked whether they are there.
@@ -50,6 +54,7 @@ pub async fn run(app: Arc<App>, member: Arc<Member>, engine: Engine) {
         voters: JoinSet::new(),
         voters_asked: None,
         told_at: None,
+        quick_heard: BTreeMap::new(),
         app,
         member,
     };
@@ -68,6 +73,7 @@ struct Work {
     voters: JoinSet<BTreeMap<MemberId, Answered>>,
     voters_asked: Option<Instant>,
     told_at: Option<Instant>,
+    quick_heard: BTreeMap<HostId, Instant>,
     app: Arc<App>,
     member: Arc<Member>,
 }
@@ -94,6 +100,12 @@ impl Work {
             let known = *leadership.borrow_and_update();
             self.follow_leadership(known);
             self.look();
+            // After a takeover, the guest that starts needs the processors more.
+            let has_standby = || self.member.state().vms.values().any(|vm| vm.authority.memory.is_some());
+            if self.engine.is_wary(clock::now()) && has_standby() {
+                ticks.reset_after(WARY_TICK);
+                self.member.node.reassure_voters().await;
+            }
         }
     }
 
@@ -181,12 +193,25 @@ impl Work {
         }
     }
 
-    fn look(&mut self) {
+    fn hear_heartbeats(&mut self) {
         for ((host, path), at) in self.member.ear.last() {
             if let Ok(path) = u8::try_from(path) {
                 self.engine.heartbeat(at, host, Path(path));
             }
         }
+        for (host, at) in self.member.ear.take_quick_arrivals() {
+            let gap = self.quick_heard.insert(host, at).map(|before| at.since(before));
+            if let Some(gap) = gap.filter(|gap| *gap >= LOGGED_GAP) {
+                tracing::info!(%host, gap_ms = milliseconds(gap), "quick heartbeats arrive again");
+            }
+            self.engine.quick_heartbeat(at, host);
+        }
+    }
+
+    fn look(&mut self) {
+        // Before the heartbeats are read: if this task stands still afterwards, that is no silence of another host.
+        let now = clock::now();
+        self.hear_heartbeats();
         while let Some(done) = self.proposals.try_join_next() {
             if let Ok(Some(Refused { vm, seen, why })) = done {
                 self.engine.proposal_refused(clock::now(), vm, seen, why);
@@ -199,10 +224,12 @@ impl Work {
             return;
         }
         let mut commands = Vec::new();
-        let (now, state) = (clock::now(), self.member.state());
+        let state = self.member.state();
         for vm in self.engine.doubted(now, &state) {
-            if let Some(at) = HeardFile::last(&self.app.vm_run(vm)) {
-                self.engine.standby_heard(vm, at);
+            match HeardFile::last_with_pace(&self.app.vm_run(vm)) {
+                Some((at, true)) => self.engine.standby_heard_quick(vm, at),
+                Some((at, false)) => self.engine.standby_heard(vm, at),
+                None => {}
             }
         }
         if self.told_at.is_none_or(|told_at| now.since(told_at) >= TELL_INTERVAL) {
@@ -212,8 +239,10 @@ impl Work {
             self.engine.decide(now, &state, &mut commands);
         }
         let master = self.member.node.leadership().borrow().master;
-        if master.is_some_and(|master| self.engine.misses(now, master, &state)) {
-            self.member.node.miss_master();
+        match master.and_then(|master| self.engine.missed(now, master, &state)) {
+            Some(Missed::Quick) => self.member.node.miss_master_early(),
+            Some(Missed::Ordinary) => self.member.node.miss_master(),
+            None => {}
         }
         let (alerts, changes): (Vec<_>, Vec<_>) = commands.into_iter().partition(|command| {
             matches!(

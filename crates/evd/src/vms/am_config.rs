@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 
-use ev_core::ids::HostId;
 use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_core::troubles::PathFault;
 use ev_core::vm::Vm;
@@ -32,7 +31,7 @@ pub fn am_config(app: &App, member: &Member, state: &PoolState, vm: &Vm) -> AmCo
         known: state.known_members(),
         link_listen: own.map_or_else(Vec::new, |own| links(own, vm)),
         link_partner: partner_record.map_or_else(Vec::new, |record| links(record, vm)),
-        link_avoided: partner_record.map_or_else(Vec::new, |record| faulty_links(state, member.host, record, vm)),
+        link_avoided: partner_record.map_or_else(Vec::new, |record| faulty_links(state, member, record, vm)),
         partner: partner_record.map(|record| record.id),
         certificate: app.papers.certificate(),
         key: app.papers.key(),
@@ -71,12 +70,15 @@ fn links(record: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
     all.map(|address| SocketAddr::new(address, port)).collect()
 }
 
-/// The partner's addresses on paths that have an alert for both hosts.
-fn faulty_links(state: &PoolState, me: HostId, partner: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
+/// The partner's addresses on paths that have an alert for both hosts, or lose quick heartbeats.
+fn faulty_links(state: &PoolState, member: &Member, partner: &PoolMember, vm: &Vm) -> Vec<SocketAddr> {
     let paths = (1..).take(partner.private.len()).chain([0]);
     // That fault is about the daemon's port. A VM finds out itself whether its own port works.
     let concerns_vms = |fault| !matches!(fault, PathFault::NoConnection { .. });
-    let is_faulty =
-        |path: u8| [me, partner.id].iter().all(|host| state.fault_of_path(*host, path).is_some_and(concerns_vms));
+    let has_alert = |path: u8| {
+        [member.host, partner.id].iter().all(|host| state.fault_of_path(*host, path).is_some_and(concerns_vms))
+    };
+    let lossy = member.ear.lossy_paths().borrow().clone();
+    let is_faulty = |path: u8| has_alert(path) || lossy.contains(&(partner.id, path.into()));
     links(partner, vm).into_iter().zip(paths).filter(|(_, path)| is_faulty(*path)).map(|(address, _)| address).collect()
 }

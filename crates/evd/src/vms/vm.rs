@@ -59,7 +59,7 @@ pub(super) struct Work {
 
 /// Until nothing of the VM is left on this host.
 pub async fn run(shared: Shared, id: VmId) {
-    let mut states = shared.member.states();
+    let (mut states, mut lossy_paths) = (shared.member.states(), shared.member.ear.lossy_paths());
     let mut work = Work {
         shared,
         id,
@@ -99,7 +99,10 @@ pub async fn run(shared: Shared, id: VmId) {
                 }
             }
         }
-        work.wait(&mut states).await;
+        tokio::select! {
+            () = work.wait(&mut states) => {}
+            Ok(()) = lossy_paths.changed() => {}
+        }
     }
 }
 

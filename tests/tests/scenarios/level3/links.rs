@@ -1,6 +1,8 @@
 //! Links between the hosts, cut and healed.
 
-use ev_lab::{Direction, Network};
+use std::time::Duration;
+
+use ev_lab::{Direction, Flaw, Network};
 use ev_pace::deadline;
 use ev_tests::{System, TestLab};
 
@@ -39,6 +41,23 @@ fn a_link_that_is_cut_one_way_is_not_noticed() {
         system.protected("h1");
     }
     stream.stop();
+}
+
+#[test]
+fn a_link_that_begins_to_lose_packets_is_left_within_a_second() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    // The streams are on one of them, and move to the other one.
+    for network in [Network::Private1, Network::Private2] {
+        stream.take_longest_gap();
+        lab.spoil(network, Flaw::Loss(5)).expect("spoils");
+        stream.wait_for_more(2_000, deadline(Duration::from_secs(60)));
+        system.protected_on("h1");
+        let blackout = stream.take_longest_gap();
+        println!("{network}: no answer for {blackout:?}");
+        assert!(blackout < deadline(Duration::from_secs(1)), "{network}: {blackout:?}");
+    }
+    system.unnoticed(stream, &["h1"]);
 }
 
 #[test]

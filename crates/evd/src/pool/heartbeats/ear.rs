@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use ev_core::ids::HostId;
 use ev_core::time::Instant;
-use ev_wire::heartbeat::{Beat, Heartbeat};
+use ev_wire::heartbeat::{Beat, Heartbeat, LOSING, QUICK};
+use tokio::sync::watch;
 
 use super::Path;
+use super::quick::QuickPath;
 
 /// A heartbeat is valid if it repeats one that was sent less than this time ago.
 const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
@@ -37,6 +39,9 @@ pub(super) const TWIN_RUN: u64 = 1;
 const BEATS_TO_JUDGE: u32 = 5;
 /// One rise can be the last heartbeat before this machine's reboot.
 const RISES_OF_TWIN: u32 = 2;
+
+/// Arrivals of quick heartbeats that wait to be taken. Further ones are dropped, which looks like a gap.
+const QUICK_WAITING_MAX: usize = 4_096;
 
 /// What another host says that it has received in this host's name.
 #[derive(Debug, Default)]
@@ -88,6 +93,7 @@ struct Heard {
     loses_packets: bool,
     runs: Runs,
     echo: Echo,
+    quick: QuickPath,
     /// The last sign of life.
     life: Option<(Beat, Instant)>,
     /// The newest heartbeat, be it valid or not. It is repeated to its sender.
@@ -101,18 +107,32 @@ struct Notes {
     sent: BTreeMap<Path, VecDeque<(Beat, Instant)>>,
     /// Hosts whose program repeats heartbeats.
     answering: BTreeSet<HostId>,
+    quick_arrivals: Vec<(HostId, Instant)>,
 }
 
 /// What arrived, by sender and path.
 #[derive(Debug, Default)]
 pub struct Ear {
     notes: Mutex<Notes>,
+    /// The paths that lose quick heartbeats, by the host at their other end.
+    lossy: watch::Sender<BTreeSet<(HostId, Path)>>,
 }
 
 impl Notes {
     fn was_just_sent(&self, path: Path, beat: Beat, now: Instant) -> bool {
         let sent = self.sent.get(&path).into_iter().flatten();
         sent.into_iter().any(|(own, at)| *own == beat && now.since(*at) < ANSWER_AGE_MAX)
+    }
+
+    /// A quick heartbeat counts only if it answers, and is of the run that has last shown life.
+    fn note_quick(&mut self, heartbeat: &Heartbeat, path: Path, now: Instant) {
+        let answers = heartbeat.received.is_some_and(|own| self.was_just_sent(path, own, now));
+        let Some(heard) = self.heard.get_mut(&(heartbeat.host, path)) else { return };
+        let is_valid = answers && heard.life.is_some_and(|(life, _)| life.run == heartbeat.beat.run);
+        let is_news = is_valid && heard.quick.note(heartbeat.beat, heartbeat.path & LOSING != 0, now);
+        if is_news && self.quick_arrivals.len() < QUICK_WAITING_MAX {
+            self.quick_arrivals.push((heartbeat.host, now));
+        }
     }
 }
 
@@ -137,6 +157,9 @@ impl Ear {
 
     /// Notes a heartbeat that arrived on `path`. One that is a duplicate, late or played back is no sign of life.
     pub(super) fn note(&self, heartbeat: &Heartbeat, path: Path, now: Instant) {
+        if heartbeat.path & !LOSING == path | QUICK {
+            return self.with(|notes| notes.note_quick(heartbeat, path, now));
+        }
         if heartbeat.path != path {
             return;
         }
@@ -162,6 +185,29 @@ impl Ear {
                 }
             }
         });
+    }
+
+    /// When quick heartbeats have arrived since the last call, the oldest first.
+    pub fn take_quick_arrivals(&self) -> Vec<(HostId, Instant)> {
+        self.with(|notes| std::mem::take(&mut notes.quick_arrivals))
+    }
+
+    pub(super) fn loses_quick(&self, host: HostId, path: Path, now: Instant) -> bool {
+        self.with(|notes| notes.heard.get(&(host, path)).is_some_and(|heard| heard.quick.loses(now)))
+    }
+
+    /// Brings [`Self::lossy_paths`] up to date.
+    pub(super) fn judge_losses(&self, now: Instant) {
+        let lossy = |(key, heard): (&(HostId, Path), &Heard)| heard.quick.is_lossy(now).then_some(*key);
+        let new: BTreeSet<(HostId, Path)> = self.with(|notes| notes.heard.iter().filter_map(lossy).collect());
+        if *self.lossy.borrow() != new {
+            self.lossy.send_replace(new);
+        }
+    }
+
+    /// The paths that lose quick heartbeats in either direction, each with the host at its other end.
+    pub fn lossy_paths(&self) -> watch::Receiver<BTreeSet<(HostId, Path)>> {
+        self.lossy.subscribe()
     }
 
     /// Whether heartbeats of a host are lost on a path again and again.
@@ -233,6 +279,21 @@ mod tests {
 
     fn life(ear: &Ear) -> Option<u64> {
         ear.last().get(&(OTHER, 0)).map(|at| at.0)
+    }
+
+    #[test]
+    fn a_quick_heartbeat_counts_only_if_it_answers_and_is_no_ordinary_sign_of_life() {
+        let ear = Ear::default();
+        ear.sent(0, beat(9, 1), Instant(0));
+        ear.note(&heartbeat(beat(7, 1), Some(beat(9, 1))), 0, Instant(1));
+        let quick =
+            |beat, received, at| ear.note(&Heartbeat { path: QUICK, ..heartbeat(beat, received) }, 0, Instant(at));
+        quick(beat(7, 1), Some(beat(9, 1)), 2);
+        quick(beat(7, 1), Some(beat(9, 1)), 3);
+        quick(beat(7, 2), None, 4);
+        quick(beat(6, 3), Some(beat(9, 1)), 5);
+        quick(beat(7, 4), Some(beat(9, 1)), SECOND);
+        assert_eq!((ear.take_quick_arrivals(), life(&ear)), (vec![(OTHER, Instant(2))], Some(1)));
     }
 
     #[test]
