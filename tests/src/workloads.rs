@@ -10,7 +10,7 @@ const STREAM_PORT: u16 = 7001;
 /// Between two questions. It varies, so that questions do not keep step with checkpoints.
 const REST_US: std::ops::Range<u64> = 10_000..30_000;
 
-/// The value that so many percent of the values do not exceed.
+/// A percentile of the values. The 50th is their median.
 ///
 /// # Panics
 /// If there are none.

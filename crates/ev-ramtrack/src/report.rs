@@ -5,7 +5,7 @@
 //! | `1 loaded` | a userfaultfd with all needed features was made |
 //! | `1 failed STEP ERRNO` | it was not; nothing will be tracked |
 //! | `1 queues COUNT` | QEMU saves this many kinds of queues in one step |
-//! | `1 pauses FD` | QEMU takes orders for pauses, from whoever has this descriptor of it |
+//! | `1 pauses FD` | QEMU's descriptor FD is a socket. `ev-am` copies it, and sends its orders for pauses through it |
 //! | `1 tracked DEV INO START LENGTH OFFSET NAME` | the mapping is tracked |
 //! | `1 logged DEV INO START LENGTH OFFSET NAME` | likewise, but the processors' writes are only in KVM's log. An `ev-am` that does not know this line finds no memory to track |
 //! | `1 untracked DEV INO START LENGTH OFFSET ERRNO NAME` | the mapping was made, but can't be tracked |

@@ -14,7 +14,7 @@ use crate::sys::{self, Errno};
 type Plain = unsafe extern "C" fn();
 type Handler = extern "C" fn(*mut c_void);
 
-/// `Notifier` of `qemu/notify.h`, and what it is to call.
+/// QEMU's `Notifier` (`qemu/notify.h`), followed by our function `then`, which `notify` calls.
 #[repr(C)]
 struct Notifier {
     notify: extern "C" fn(&Notifier, *mut c_void),

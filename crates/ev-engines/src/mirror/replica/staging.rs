@@ -22,7 +22,7 @@ use crate::checkpoint::{Epoch, Session};
 /// Most that all disks of a VM together may stage on a host, in bytes. More, and the session is lost: its epochs are longer than this host can
 /// hold back.
 pub const STAGED_BYTES_MAX: u64 = 256 << 20;
-/// With so many bytes of decided writes that the guest has not flushed, the replica flushes them behind their epoch.
+/// When the guest has left this many bytes of decided writes unflushed, the replica adds a flush at the end of their epoch.
 pub const UNFLUSHED_BYTES_MAX: u64 = 4 << 20;
 /// What an operation counts for besides its data.
 const STEP_BYTES: u64 = 256;
