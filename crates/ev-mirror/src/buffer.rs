@@ -5,6 +5,8 @@
 
 use std::collections::VecDeque;
 
+use crate::pipe::{Pipe, Pipes};
+
 /// Spare bytes before the data, for the header of the frame that will carry it.
 pub const HEADROOM_BYTES: usize = 64;
 /// Alignment of the data in memory: what direct I/O asks for on any device.
@@ -149,6 +151,7 @@ impl BufferPool {
 enum Segment {
     Batch(Vec<u8>),
     Frame(IoBuffer),
+    Piped(Pipe),
 }
 
 impl Segment {
@@ -156,6 +159,7 @@ impl Segment {
         match self {
             Self::Batch(bytes) => bytes,
             Self::Frame(buffer) => buffer.frame(),
+            Self::Piped(_) => &[],
         }
     }
 }
@@ -187,14 +191,14 @@ impl SendQueue {
         let last_is_free = self.segments.len() > 1 || !self.front_taken;
         let appendable = match self.segments.back() {
             Some(Segment::Batch(bytes)) => last_is_free && bytes.len() < BATCH_BYTES_MAX,
-            Some(Segment::Frame(_)) | None => false,
+            Some(Segment::Frame(_) | Segment::Piped(_)) | None => false,
         };
         if !appendable {
             self.segments.push_back(Segment::Batch(self.spare.take().unwrap_or_default()));
         }
         match self.segments.back_mut() {
             Some(Segment::Batch(bytes)) => bytes,
-            Some(Segment::Frame(_)) | None => unreachable!("a batch was just put at the end"),
+            Some(Segment::Frame(_) | Segment::Piped(_)) | None => unreachable!("a batch was just put at the end"),
         }
     }
 
@@ -206,6 +210,27 @@ impl SendQueue {
             pool.give(buffer);
         } else {
             self.segments.push_back(Segment::Frame(buffer));
+        }
+    }
+
+    /// Queues the bytes in a pipe.
+    pub(crate) fn piped(&mut self, pipe: Pipe) {
+        self.segments.push_back(Segment::Piped(pipe));
+    }
+
+    /// The pipe whose bytes are next. While there is one, it takes the place of [`SendQueue::front`].
+    pub(crate) fn front_pipe(&self) -> Option<&Pipe> {
+        if let Some(Segment::Piped(pipe)) = self.segments.front() { Some(pipe) } else { None }
+    }
+
+    /// `count` of the bytes in [`SendQueue::front_pipe`] were sent.
+    pub(crate) fn spliced(&mut self, count: u32, pipes: &mut Pipes) {
+        let Some(Segment::Piped(pipe)) = self.segments.front_mut() else { return };
+        pipe.drained(count);
+        if pipe.bytes() == 0
+            && let Some(Segment::Piped(pipe)) = self.segments.pop_front()
+        {
+            pipes.give(pipe);
         }
     }
 
@@ -236,6 +261,7 @@ impl SendQueue {
                 bytes.clear();
                 self.spare = Some(bytes);
             }
+            Some(Segment::Piped(_)) => unreachable!("a pipe is sent by splicing"),
             None => {}
         }
     }

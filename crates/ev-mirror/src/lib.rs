@@ -10,6 +10,7 @@ pub mod link;
 mod memory;
 pub mod metadata;
 pub mod nbd;
+mod pipe;
 pub mod receive;
 pub mod replaced;
 mod sharing;

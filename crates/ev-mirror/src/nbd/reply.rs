@@ -6,6 +6,7 @@ use super::STATUS_EXTENTS_MAX;
 use super::wire::{self, ChunkHeader, DataChunkHeader, SimpleReply};
 use crate::buffer::{BufferPool, IoBuffer, SendQueue};
 use crate::extent::Extent;
+use crate::pipe::Pipe;
 
 /// Errors that NBD can carry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,17 +76,26 @@ pub struct ReadReply {
 impl ReadReply {
     /// Sends the data, which must be exactly as long as the request.
     pub fn data(self, mut buffer: IoBuffer, out: &mut SendQueue, pool: &mut BufferPool) {
-        assert_eq!(u32::try_from(buffer.len()), Ok(self.extent.length), "a read is answered with what was asked for");
+        self.with_header(buffer.len(), |header| buffer.put_header(header));
+        out.frame(buffer, pool);
+    }
+
+    /// The same for data in a pipe.
+    pub(crate) fn piped(self, pipe: Pipe, out: &mut SendQueue) {
+        let length = usize::try_from(pipe.bytes()).expect("usize holds 32 bits");
+        self.with_header(length, |header| out.batch().extend_from_slice(header));
+        out.piped(pipe);
+    }
+
+    fn with_header(self, data_bytes: usize, put: impl FnOnce(&[u8])) {
+        assert_eq!(u32::try_from(data_bytes), Ok(self.extent.length), "a read is answered with what was asked for");
         match self.form {
-            ReplyForm::Simple => buffer.put_header(simple(self.cookie, 0).as_bytes()),
+            ReplyForm::Simple => put(simple(self.cookie, 0).as_bytes()),
             ReplyForm::Structured => {
-                let length = self.extent.length + 8;
-                let chunk = last_chunk(self.cookie, wire::chunk::OFFSET_DATA, length);
-                let header = DataChunkHeader { chunk, offset: self.extent.offset.into() };
-                buffer.put_header(header.as_bytes());
+                let chunk = last_chunk(self.cookie, wire::chunk::OFFSET_DATA, self.extent.length + 8);
+                put(DataChunkHeader { chunk, offset: self.extent.offset.into() }.as_bytes());
             }
         }
-        out.frame(buffer, pool);
     }
 
     /// Sends an error.

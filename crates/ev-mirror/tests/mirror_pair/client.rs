@@ -113,9 +113,18 @@ impl Client {
 
     pub fn read(&mut self, offset: u64, length: u32) -> Vec<u8> {
         self.start_read(offset, length);
+        self.finish_read(length)
+    }
+
+    /// The data of the next reply.
+    pub fn finish_read(&mut self, length: u32) -> Vec<u8> {
         assert_eq!(self.reply().unwrap(), 0);
         let mut data = vec![0; usize::try_from(length).unwrap()];
         self.stream.read_exact(&mut data).unwrap();
         data
+    }
+
+    pub fn send_buffer_bytes(&self) -> usize {
+        rustix::net::sockopt::socket_send_buffer_size(&self.stream).unwrap()
     }
 }

@@ -8,6 +8,7 @@ mod full;
 mod given;
 mod growth;
 mod hanging;
+mod large_requests;
 mod lost_writes;
 mod pair;
 mod pauses;

@@ -72,7 +72,7 @@ pub(super) struct Calls {
 impl Calls {
     /// `socket`: the number of QEMU's descriptor.
     pub(super) fn open(pid: u32, socket: i32) -> io::Result<Self> {
-        let process = super::sockets::process(pid)?;
+        let process = ev_sockets::process(pid)?;
         let socket = pidfd_getfd(&process, socket, PidfdGetfdFlags::empty())?;
         if sockopt::socket_domain(&socket)? != AddressFamily::UNIX
             || sockopt::socket_type(&socket)? != SocketType::SEQPACKET

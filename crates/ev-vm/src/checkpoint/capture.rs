@@ -31,6 +31,10 @@ use crate::guest::Guest;
 use crate::qmp::{DirectQmp, QmpError, RunState};
 use crate::ram::{PartlyDone, PassError, PassReport, RamTracker, Staging, TrackError};
 
+/// Room for the frames that a guest sends while nobody reads them; Linux counts about 2 KiB for each full frame. At each stop, QEMU
+/// drops the frames that it could not write to the socket (`net_vm_change_state_handler`).
+const NIC_SEND_BYTES: usize = 8 << 20;
+
 /// How long `stop` and the saving of devices may take together, before the checkpoint is given up.
 pub const PAUSE_TIME_MAX: Duration = Duration::from_secs(1);
 /// Room for the device state that is made ready before it is needed, in bytes.
@@ -182,7 +186,7 @@ impl Capture {
     /// The memory can't be tracked, or QEMU does not answer.
     pub fn start(guest: &Guest, threads: usize) -> Result<Self, CaptureError> {
         let tracker = Arc::new(RamTracker::open(guest.pid())?);
-        if let Err(error) = super::sockets::enlarge(guest.pid()) {
+        if let Err(error) = ev_sockets::enlarge(guest.pid(), ev_sockets::Sockets::Named(b"nic-"), NIC_SEND_BYTES) {
             tracing::warn!(%error, "could not enlarge QEMU's network buffers; a checkpoint can drop frames of the guest");
         }
         let commands = Commands::connect(guest, tracker.memory())?;

@@ -10,7 +10,6 @@ mod pause;
 mod processors;
 mod self_test;
 mod short_state;
-mod sockets;
 mod spare;
 mod standby;
 mod stream;

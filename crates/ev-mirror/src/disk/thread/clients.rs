@@ -3,9 +3,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 
 use ev_engines::mirror::{Durability, Extent, Input, OpId, Write, WriteKind};
+use ev_sockets::Sockets;
 
 use super::Thread;
 use super::engine::Engine;
@@ -15,6 +17,7 @@ use super::slots::Slots;
 use crate::buffer::{IoBuffer, SendQueue};
 use crate::disk::spec::{DiskSpec, OpenError};
 use crate::nbd::{Allocation, AllocationExtent, Connection, DoneReply, Export, NbdError, ReadReply, Request, Zeroing};
+use crate::pipe::Pipe;
 
 /// Requests of all clients under way at once. More are left in the clients' sockets until some are done.
 const REQUESTS_MAX: usize = 256;
@@ -22,7 +25,7 @@ const REQUESTS_MAX: usize = 256;
 const REQUEST_BYTES_MAX: u64 = 128 << 20;
 /// Clients at once; one more is turned away.
 const CLIENTS_MAX: usize = 32;
-/// With Linux's usual 208 KiB, both sides would wake each other five times for the reply to a read of 1 MiB.
+/// With Linux's usual 208 KiB, both sides would wake each other five times for a read or a write of 1 MiB.
 const SEND_BYTES: usize = 2 << 20;
 
 /// All clients, and their requests.
@@ -91,6 +94,7 @@ pub enum Reply {
 pub enum Verdict {
     Done,
     Data(IoBuffer),
+    Piped(Pipe),
     Failed,
 }
 
@@ -148,8 +152,9 @@ impl Thread {
                 tracing::warn!(disk = %self.spec.disk, "too many NBD clients; one was turned away");
                 continue;
             }
-            // It only costs speed if this fails.
-            let _ = rustix::net::sockopt::set_socket_send_buffer_size_force(&socket, SEND_BYTES);
+            if let Err(error) = self.enlarge_both_ends(&socket) {
+                tracing::debug!(disk = %self.spec.disk, %error, "an NBD socket keeps its small buffer; large requests are slower");
+            }
             let mut out = SendQueue::default();
             let export = Export { name: self.export_name(), size_bytes: self.spec.size_bytes };
             let connection = Connection::new(export, &mut out);
@@ -163,6 +168,13 @@ impl Thread {
                 leaving: false,
             });
         }
+    }
+
+    fn enlarge_both_ends(&self, socket: &UnixStream) -> io::Result<()> {
+        rustix::net::sockopt::set_socket_send_buffer_size_force(socket, SEND_BYTES)?;
+        let client = rustix::net::sockopt::socket_peercred(socket)?.pid.as_raw_pid().unsigned_abs();
+        let path = self.spec.nbd_socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        ev_sockets::enlarge(client, Sockets::ConnectedTo(path.as_os_str().as_bytes()), SEND_BYTES)
     }
 
     fn export_name(&self) -> String {
@@ -196,6 +208,11 @@ impl Thread {
             && !client.sending
             && !client.out.is_empty()
         {
+            if let Some(pipe) = client.out.front_pipe() {
+                client.sending = true;
+                let socket = client.socket.as_raw_fd();
+                return self.ring.splice(pipe.outlet(), None, socket, pipe.bytes(), Tag::ClientSend(number));
+            }
             match ring::send_now(&client.socket, client.out.front()) {
                 Ok(Some(count)) => client.out.sent(count, &mut self.pool),
                 Ok(None) => {
@@ -232,8 +249,9 @@ impl Thread {
         let Some(client) = self.clients.slots.get_mut(number) else { return };
         client.sending = false;
         match result {
-            Ok(count) => client.out.sent(usize::try_from(count).expect("usize holds 32 bits"), &mut self.pool),
-            Err(_) => {
+            Ok(count @ 1..) if client.out.front_pipe().is_some() => client.out.spliced(count, &mut self.pipes),
+            Ok(count @ 1..) => client.out.sent(usize::try_from(count).expect("usize holds 32 bits"), &mut self.pool),
+            Ok(0) | Err(_) => {
                 client.out = SendQueue::default();
                 self.turn_out(number);
             }
@@ -428,9 +446,12 @@ impl Thread {
         let out = &mut client.out;
         match (reply, verdict) {
             (Reply::Read(reply), Verdict::Data(buffer)) => reply.data(buffer, out, &mut self.pool),
+            (Reply::Read(reply), Verdict::Piped(pipe)) => reply.piped(pipe, out),
             (Reply::Read(reply), Verdict::Done | Verdict::Failed) => reply.fail(NbdError::Io, out),
             (Reply::Done(reply), Verdict::Done) => reply.done(out),
-            (Reply::Done(reply), Verdict::Data(_) | Verdict::Failed) => reply.fail(NbdError::Io, out),
+            (Reply::Done(reply), Verdict::Data(_) | Verdict::Piped(_) | Verdict::Failed) => {
+                reply.fail(NbdError::Io, out)
+            }
         }
     }
 

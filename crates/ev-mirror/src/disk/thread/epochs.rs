@@ -240,7 +240,7 @@ impl Thread {
 
     /// A read of a replica's own client has ended.
     pub fn read_beside(&mut self, op: OpId, ok: bool) {
-        let data = self.ops.take_data(op).filter(|_| ok);
-        self.conclude(op, data.map_or(Verdict::Failed, Verdict::Data));
+        let read = if ok { self.ops.take_read(op) } else { Verdict::Failed };
+        self.conclude(op, read);
     }
 }

@@ -13,6 +13,7 @@ use super::ring::Tag;
 use super::slots::Slots;
 use crate::buffer::IoBuffer;
 use crate::link::codec::HASH_BLOCK_BYTES;
+use crate::pipe::Pipe;
 use crate::trim::Trim;
 
 /// Zeroes are written in parts of this size where the file system can't make them itself. One request can be 4 GiB long.
@@ -53,6 +54,8 @@ struct Local {
     done: usize,
     /// For hashes and zeroes, which need no buffer of the operation's. The kernel still writes to that of a read that was put aside.
     scratch: Option<IoBuffer>,
+    /// For [`Stage::Splice`].
+    pipe: Option<Pipe>,
     /// The storage hung for too long: nobody waits for it any more.
     aside: bool,
 }
@@ -61,6 +64,10 @@ struct Local {
 pub enum Stage {
     Read {
         offset: u64,
+    },
+    /// A large read of the guest.
+    Splice {
+        extent: Extent,
     },
     Hash {
         extent: Extent,
@@ -102,9 +109,12 @@ impl Stage {
         let durability = match self {
             Self::Write { durability, .. } => durability,
             Self::Zeroes { write } | Self::Allocate { write } => write.durability,
-            Self::Read { .. } | Self::Hash { .. } | Self::Parked { .. } | Self::Unsaved { .. } | Self::Sync => {
-                Durability::AtFlush
-            }
+            Self::Read { .. }
+            | Self::Splice { .. }
+            | Self::Hash { .. }
+            | Self::Parked { .. }
+            | Self::Unsaved { .. }
+            | Self::Sync => Durability::AtFlush,
         };
         durability == Durability::BeforeReply
     }
@@ -112,12 +122,14 @@ impl Stage {
 
 impl Thread {
     pub fn start_local(&mut self, op: OpId, io: LocalIo) -> io::Result<()> {
-        let mut scratch = None;
+        let (mut scratch, mut pipe) = (None, None);
         let stage = match io {
             LocalIo::Read { extent } => {
-                let buffer = self.pool.take(length(extent.length));
-                self.ops.read_into(op, buffer);
-                Stage::Read { offset: extent.offset }
+                // On a replica, epochs are applied beside the reads of the QEMU that waits.
+                if self.ops.is_of_guest(op) && !op.is_beside() {
+                    pipe = self.pipes.take(extent);
+                }
+                if pipe.is_some() { Stage::Splice { extent } } else { self.read_stage(op, extent) }
             }
             LocalIo::Hash { extent, from } => {
                 scratch = Some(self.pool.take(length(extent.length)));
@@ -131,7 +143,7 @@ impl Thread {
             LocalIo::Flush => Stage::Sync,
         };
         self.ops.give_to_kernel(op);
-        let slot = self.locals.slots.insert(Local { op, stage, done: 0, scratch, aside: false });
+        let slot = self.locals.slots.insert(Local { op, stage, done: 0, scratch, pipe, aside: false });
         if let Stage::Parked { .. } = stage {
             self.park(slot);
             return Ok(());
@@ -148,8 +160,13 @@ impl Thread {
         self.submit_local(slot)
     }
 
-    /// Begins a write that was parked.
-    pub fn submit_parked(&mut self, slot: u32, stage: Stage) -> io::Result<()> {
+    fn read_stage(&mut self, op: OpId, extent: Extent) -> Stage {
+        self.ops.read_into(op, self.pool.take(length(extent.length)));
+        Stage::Read { offset: extent.offset }
+    }
+
+    /// Begins another stage, such as that of a write that was parked.
+    pub fn submit_as(&mut self, slot: u32, stage: Stage) -> io::Result<()> {
         if let Some(local) = self.locals.slots.get_mut(slot) {
             local.stage = stage;
         }
@@ -196,6 +213,10 @@ impl Thread {
                 let buffer = self.ops.data_mut(local.op).expect("kept while it is read");
                 self.ring.read(file, &mut buffer.data_mut()[local.done..], offset + done, tag)
             }
+            Stage::Splice { extent } => {
+                let pipe = local.pipe.as_ref().expect("a splice has its pipe");
+                self.ring.splice(file, Some(extent.offset), pipe.inlet(), extent.length, tag)
+            }
             Stage::Write { offset, .. } => {
                 let buffer = self.ops.data(local.op).expect("kept while it is written");
                 self.ring.write(file, &buffer.data()[local.done..], offset + done, tag)
@@ -226,6 +247,7 @@ impl Thread {
         let op = local.op;
         let total = match local.stage {
             Stage::Sync => return self.local_ended(slot, true),
+            Stage::Splice { extent } => return self.spliced(slot, extent, count),
             Stage::Allocate { .. } if local.stage.is_to_be_flushed() => {
                 local.stage = Stage::Sync;
                 return self.submit_local(slot);
@@ -250,6 +272,19 @@ impl Thread {
         self.local_ended(slot, complete)
     }
 
+    /// The rest of a short splice is not asked for: if the pipe is full, that would wait for ever. An ordinary read tells why it was short.
+    fn spliced(&mut self, slot: u32, extent: Extent, count: usize) -> io::Result<()> {
+        let Some(local) = self.locals.slots.get_mut(slot) else { return Ok(()) };
+        let op = local.op;
+        if let Some(mut pipe) = local.pipe.take().filter(|_| count == length(extent.length)) {
+            pipe.filled(extent.length);
+            self.ops.read_through(op, pipe);
+            return self.local_ended(slot, true);
+        }
+        let stage = self.read_stage(op, extent);
+        self.submit_as(slot, stage)
+    }
+
     fn local_failed(&mut self, slot: u32, error: &io::Error) -> io::Result<()> {
         if self.waits_for_room(slot, error) {
             return Ok(());
@@ -267,6 +302,10 @@ impl Thread {
                 local.scratch = Some(IoBuffer::new(length(write.extent.length.min(ZEROES_BYTES_MAX))));
                 self.submit_local(slot)
             }
+            Stage::Splice { extent } if unsupported => {
+                self.pipes.refuse();
+                self.spliced(slot, extent, 0)
+            }
             // A device whose blocks are longer than those of the disk.
             Stage::Hash { extent, from: ReadFrom::Storage } if unsupported => {
                 local.stage = Stage::Hash { extent, from: ReadFrom::Cache };
@@ -278,6 +317,7 @@ impl Thread {
             | Stage::Zeroes { .. }
             | Stage::Sync
             | Stage::Read { .. }
+            | Stage::Splice { .. }
             | Stage::Hash { .. }
             | Stage::Parked { .. }
             | Stage::Unsaved { .. }
@@ -350,7 +390,7 @@ impl Thread {
                 | Stage::Zeroes { write }
                 | Stage::Parked { write }
                 | Stage::Unsaved { write } => extents.push(write.extent),
-                Stage::Read { .. } | Stage::Hash { .. } | Stage::Sync => {}
+                Stage::Read { .. } | Stage::Splice { .. } | Stage::Hash { .. } | Stage::Sync => {}
             }
         }
         extents

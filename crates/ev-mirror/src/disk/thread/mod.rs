@@ -67,6 +67,7 @@ use super::spec::{DiskEvent, DiskSpec, OpenError};
 use crate::barriers::BarrierShare;
 use crate::buffer::BufferPool;
 use crate::gate::Gate;
+use crate::pipe::Pipes;
 
 /// How often the engine is told that time has passed and the report is brought up to date.
 const TICK: Duration = Duration::from_millis(50);
@@ -81,6 +82,7 @@ pub struct Thread {
     wake: Arc<OwnedFd>,
     ring: Ring,
     pool: BufferPool,
+    pipes: Pipes,
     store: Store,
     engine: Engine,
     actions: Vec<Action>,
@@ -133,6 +135,7 @@ impl Thread {
             wake: shared.wake,
             ring: Ring::new().map_err(OpenError::Ring)?,
             pool: BufferPool::default(),
+            pipes: Pipes::default(),
             store,
             engine: Engine::Idle(Box::new(local)),
             actions: Vec::new(),
@@ -319,8 +322,8 @@ impl Thread {
             Action::Superblock(info) => self.store_superblock(info)?,
             Action::Acknowledge(proof) => self.conclude(proof.op(), Verdict::Done),
             Action::Answer { op, .. } => {
-                let data = self.ops.take_data(op);
-                self.conclude(op, data.map_or(Verdict::Failed, Verdict::Data));
+                let read = self.ops.take_read(op);
+                self.conclude(op, read);
             }
             Action::Fail { op } => self.conclude(op, Verdict::Failed),
             Action::Forget { op } => self.ops.forget(op, &mut self.pool),

@@ -5,17 +5,26 @@ use std::sync::mpsc::SyncSender;
 
 use ev_engines::mirror::OpId;
 
-use super::clients::Reply;
+use super::clients::{Reply, Verdict};
 use crate::buffer::{BufferPool, IoBuffer};
+use crate::pipe::Pipe;
 
 /// An operation of a guest, of the engine, or of the partner.
 struct Op {
     data: Option<IoBuffer>,
+    /// What was read for a guest, if it is not in `data`.
+    piped: Option<Pipe>,
     origin: Origin,
     /// The kernel works on its data.
     busy: bool,
     /// Nobody waits for it any more; it goes when it is not busy.
     over: bool,
+}
+
+impl Op {
+    fn new(origin: Origin, data: Option<IoBuffer>) -> Self {
+        Self { data, piped: None, origin, busy: false, over: false }
+    }
 }
 
 pub enum Origin {
@@ -43,13 +52,13 @@ impl Ops {
     pub fn add(&mut self, first: u64, origin: Origin, data: Option<IoBuffer>) -> OpId {
         self.count += 1;
         let op = OpId(first + self.count);
-        self.all.insert(op, Op { data, origin, busy: false, over: false });
+        self.all.insert(op, Op::new(origin, data));
         op
     }
 
     /// The engine and the partner number their own operations.
     fn entry(&mut self, op: OpId) -> &mut Op {
-        self.all.entry(op).or_insert_with(|| Op { data: None, origin: Origin::Engine, busy: false, over: false })
+        self.all.entry(op).or_insert_with(|| Op::new(Origin::Engine, None))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -77,8 +86,17 @@ impl Ops {
         self.all.get_mut(&op)?.data.as_mut()
     }
 
-    pub fn take_data(&mut self, op: OpId) -> Option<IoBuffer> {
-        self.all.get_mut(&op)?.data.take()
+    /// What a read has brought. If the partner was asked after this host's replica, its data counts.
+    pub fn take_read(&mut self, op: OpId) -> Verdict {
+        let Some(entry) = self.all.get_mut(&op) else { return Verdict::Failed };
+        let piped = entry.piped.take().map(Verdict::Piped);
+        entry.data.take().map(Verdict::Data).or(piped).unwrap_or(Verdict::Failed)
+    }
+
+    /// All of a read is in this pipe.
+    pub fn read_through(&mut self, op: OpId, pipe: Pipe) {
+        let entry = self.entry(op);
+        (entry.data, entry.piped) = (None, Some(pipe));
     }
 
     /// The buffer for a read that begins now.

@@ -169,6 +169,12 @@ impl Ring {
         self.push(&entry.offset(offset).build(), tag, Haste::Now)
     }
 
+    /// Moves bytes of a file to a pipe, or those of a pipe (no `offset`) to a socket.
+    pub fn splice(&mut self, from: RawFd, offset: Option<u64>, to: RawFd, length: u32, tag: Tag) -> io::Result<()> {
+        let offset = offset.map_or(Ok(-1), i64::try_from).map_err(io::Error::other)?;
+        self.push(&opcode::Splice::new(types::Fd(from), offset, types::Fd(to), -1, length).build(), tag, Haste::Now)
+    }
+
     pub fn write(&mut self, file: RawFd, bytes: &[u8], offset: u64, tag: Tag) -> io::Result<()> {
         let entry = opcode::Write::new(types::Fd(file), bytes.as_ptr(), clamp(bytes.len()));
         self.push(&entry.offset(offset).build(), tag, Haste::Now)

@@ -100,7 +100,9 @@ impl Thread {
         let Some((_, stage)) = self.locals.get(slot) else { return false };
         let writes = match stage {
             Stage::Write { .. } | Stage::Unsaved { .. } | Stage::Allocate { .. } | Stage::Zeroes { .. } => true,
-            Stage::Read { .. } | Stage::Hash { .. } | Stage::Parked { .. } | Stage::Sync => false,
+            Stage::Read { .. } | Stage::Splice { .. } | Stage::Hash { .. } | Stage::Parked { .. } | Stage::Sync => {
+                false
+            }
         };
         if !writes || !is_no_room(error) || self.engine.local().is_failed() {
             return false;

@@ -177,7 +177,7 @@ impl Thread {
                 continue;
             }
             let stage = self.next_stage(write);
-            self.submit_parked(slot, stage)?;
+            self.submit_as(slot, stage)?;
         }
         Ok(())
     }
