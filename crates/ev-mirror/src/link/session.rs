@@ -227,6 +227,20 @@ impl Session {
         self.tls.send_close_notify();
     }
 
+    /// Gives the records to `socket` as rustls has them, which saves a copy. `socket` must not block. What it does not take is left for
+    /// [`Session::front`], and so is any error.
+    pub(crate) fn send_straight(&mut self, socket: &mut impl Write) {
+        if self.sent < self.sending.len() {
+            return;
+        }
+        self.send_acks();
+        while self.tls.wants_write()
+            && let Ok(count @ 1..) = self.tls.write_tls(socket)
+        {
+            self.count_sent(count);
+        }
+    }
+
     /// The bytes to send next; empty when nothing waits. They keep their place until [`Session::sent`].
     pub fn front(&mut self) -> &[u8] {
         if self.sent == self.sending.len() {
@@ -248,6 +262,10 @@ impl Session {
     pub fn sent(&mut self, count: usize) {
         assert!(count <= self.sending.len() - self.sent, "more bytes sent than were handed out");
         self.sent += count;
+        self.count_sent(count);
+    }
+
+    fn count_sent(&mut self, count: usize) {
         self.sent_bytes += u64::try_from(count).expect("usize fits 64 bits");
         self.sends += 1;
     }
@@ -397,6 +415,34 @@ mod tests {
             assert!(carry(&mut client, &mut server, part).unwrap() == messages());
             assert!(carry(&mut server, &mut client, part).unwrap() == messages());
         }
+    }
+
+    #[test]
+    fn bytes_keep_their_order_when_the_socket_takes_only_some_of_them_straight() {
+        let (mut client, mut server) = pair();
+        send(&mut client);
+        let (mut wire, mut room) = (Vec::new(), vec![0; 70_000]);
+        for turn in 0.. {
+            let mut socket = &mut room[..];
+            client.send_straight(&mut socket);
+            let left = socket.len();
+            wire.extend_from_slice(&room[..room.len() - left]);
+            let front = client.front();
+            if front.is_empty() {
+                break;
+            }
+            let count = front.len().min(100_000 + turn);
+            wire.extend_from_slice(&front[..count]);
+            client.sent(count);
+        }
+        let (mut pool, mut came) = (BufferPool::default(), Vec::new());
+        for part in wire.chunks(WINDOW_BYTES) {
+            server.space()[..part.len()].copy_from_slice(part);
+            server.received(part.len());
+            came.extend(std::iter::from_fn(|| server.next(&mut pool).unwrap()));
+        }
+        assert!(came == messages());
+        assert_eq!(client.queued_bytes(), 0);
     }
 
     #[test]

@@ -180,7 +180,7 @@ impl Thread {
             self.tend_pause();
             self.tell_of_flushed_epochs();
             if !self.actions.is_empty() {
-                // A send that failed has told the engine something.
+                // The steps above have told the engine something.
                 continue;
             }
             self.tell_of_rest();

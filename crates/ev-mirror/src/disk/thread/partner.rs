@@ -1,18 +1,19 @@
 //! The link to the partner: its stream on the ring, its greeting, and its silence.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
 use ev_engines::mirror::{Hello, Message, OpId};
 use ev_types::ids::HostId;
+use rustix::net::{SendAncillaryBuffer, SendFlags};
 
 use super::super::link::{LinkStream, LinkTls};
 use super::super::spec::{DiskEvent, DiskRole, DiskSpec};
 use super::Thread;
 use super::engine::{Engine, Told};
-use super::ring::{self, Tag};
+use super::ring::Tag;
 use crate::buffer::IoBuffer;
 use crate::link::codec::{LinkIdentity, LinkVersion, Refusal};
 use crate::link::session::{Session, SessionError};
@@ -86,11 +87,22 @@ pub fn link_silence_max(partner_timeout: Duration) -> Duration {
     partner_timeout * 7 / 10
 }
 
-/// How sending went.
-#[derive(Debug, PartialEq, Eq)]
-enum Sent {
-    WhatGoes,
-    Broken,
+/// Writes what a blocking socket takes at this moment.
+struct WithoutWaiting<'a>(&'a TcpStream);
+
+impl io::Write for WithoutWaiting<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        Ok(rustix::net::sendmsg(self.0, parts, &mut SendAncillaryBuffer::default(), flags)?)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl Link {
@@ -214,9 +226,7 @@ impl Thread {
 
     /// Sends what is queued and listens for more.
     pub fn pump_link(&mut self) -> io::Result<()> {
-        if self.send_to_link()? == Sent::Broken {
-            self.drop_link();
-        }
+        self.send_to_link()?;
         let full = self.is_staging_full();
         if let Some(link) = &mut self.links.present
             && !link.receiving
@@ -231,25 +241,16 @@ impl Thread {
         Ok(())
     }
 
-    /// Sends at once what the socket takes, and the rest by the ring.
-    fn send_to_link(&mut self) -> io::Result<Sent> {
-        while let Some(link) = &mut self.links.present
-            && !link.sending
-        {
-            let front = link.session.front();
-            if front.is_empty() {
-                break;
-            }
-            match ring::send_now(&link.socket, front) {
-                Ok(Some(count)) => link.session.sent(count),
-                Ok(None) => {
-                    link.sending = true;
-                    self.ring.send(link.socket.as_raw_fd(), front, Tag::LinkSend(link.number))?;
-                }
-                Err(_) => return Ok(Sent::Broken),
-            }
+    /// Sends at once what the socket takes, and the rest by the ring. A broken socket shows there.
+    fn send_to_link(&mut self) -> io::Result<()> {
+        let Some(link) = self.links.present.as_mut().filter(|link| !link.sending) else { return Ok(()) };
+        link.session.send_straight(&mut WithoutWaiting(&link.socket));
+        let rest = link.session.front();
+        if rest.is_empty() {
+            return Ok(());
         }
-        Ok(Sent::WhatGoes)
+        link.sending = true;
+        self.ring.send(link.socket.as_raw_fd(), rest, Tag::LinkSend(link.number))
     }
 
     /// Sends the last words of links that are over, for a while.
