@@ -32,19 +32,50 @@ fn a_trim_frees_the_space_on_both_hosts() {
     assert!(pair.a.bytes() == pair.b.bytes());
 }
 
-#[test]
-fn a_trim_while_a_host_is_away_leaves_both_with_the_same_space() {
+/// The partner is away, and the record says so.
+fn written_and_alone() -> (Pair, Client) {
     let mut pair = Pair::in_step_with_short_timeout(SIZE_BYTES);
     let mut client = written(&pair);
     pair.cut();
     client.start_write(10 * MIB, &pattern(2, 4096));
     pair.until_good(&[A]);
     assert_eq!(client.reply().unwrap(), 0);
+    (pair, client)
+}
+
+#[test]
+fn a_trim_while_the_partner_is_away_frees_the_space_here_at_once_and_there_at_its_return() {
+    let (mut pair, mut client) = written_and_alone();
+    let before = used_bytes(&pair);
     client.trim(MIB, WRITTEN_BYTES);
+    assert!(used_bytes(&pair)[0] + MIB / 2 < before[0]);
     pair.connect();
     pair.until_good(&[A, B]);
-    let [one, other] = used_bytes(&pair);
-    assert!(one.abs_diff(other) < MIB / 2, "{one} and {other}");
+    let after = used_bytes(&pair);
+    assert!(after[1] + MIB / 2 < before[1], "from {before:?} to {after:?}");
+    assert!(pair.a.bytes() == pair.b.bytes());
+}
+
+#[test]
+fn a_trim_of_holes_does_not_lengthen_the_partners_return() {
+    let (mut pair, mut client) = written_and_alone();
+    client.write(100 * MIB, &pattern(3, 4096));
+    client.trim(20 * MIB, 200 << 20);
+    assert!(client.read(100 * MIB, 4096) == [0; 4096]);
+    pair.connect();
+    pair.until_good(&[A, B]);
+    let copy = pair.until_report("the delta copy", |report| report.copy.is_some_and(|copy| !copy.full)).copy.unwrap();
+    assert!(copy.total_bytes < 10 * MIB, "{copy:?}");
+}
+
+#[test]
+fn zeroes_that_the_guest_writes_keep_their_space_on_both_hosts() {
+    let pair = Pair::in_step(SIZE_BYTES);
+    let mut client = written(&pair);
+    let before = used_bytes(&pair);
+    client.write(MIB, &vec![0; 1 << 20]);
+    client.flush();
+    assert!(used_bytes(&pair).into_iter().zip(before).all(|(now, before)| now >= before));
 }
 
 /// A `ramfs` has no holes, like a drive without a command for writing zeroes.

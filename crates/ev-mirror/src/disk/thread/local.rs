@@ -139,7 +139,7 @@ impl Thread {
                 self.keep_replaced(op, extent);
                 return Ok(());
             }
-            LocalIo::Write(write) => self.first_stage(write),
+            LocalIo::Write(write) => self.first_stage(self.hole_for_copied_zeroes(op, write)),
             LocalIo::Flush => Stage::Sync,
         };
         self.ops.give_to_kernel(op);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::mpsc::SyncSender;
 
-use ev_engines::mirror::OpId;
+use ev_engines::mirror::{Message, OpId};
 
 use super::clients::{Reply, Verdict};
 use crate::buffer::{BufferPool, IoBuffer};
@@ -14,6 +14,8 @@ struct Op {
     data: Option<IoBuffer>,
     /// What was read for a guest, if it is not in `data`.
     piped: Option<Pipe>,
+    /// Its data was read from the other replica.
+    is_copied: bool,
     origin: Origin,
     /// The kernel works on its data.
     busy: bool,
@@ -23,7 +25,7 @@ struct Op {
 
 impl Op {
     fn new(origin: Origin, data: Option<IoBuffer>) -> Self {
-        Self { data, piped: None, origin, busy: false, over: false }
+        Self { data, piped: None, is_copied: false, origin, busy: false, over: false }
     }
 }
 
@@ -105,11 +107,16 @@ impl Ops {
     }
 
     /// Data that came with a message is the operation's, unless the kernel works on the operation's own.
-    pub fn receive(&mut self, op: OpId, buffer: IoBuffer) {
+    pub fn receive(&mut self, op: OpId, buffer: IoBuffer, message: &Message) {
         let entry = self.entry(op);
         if !entry.busy {
-            entry.data = Some(buffer);
+            (entry.data, entry.is_copied) = (Some(buffer), !matches!(message, Message::Write { .. }));
         }
+    }
+
+    /// Its data, if that was read from the other replica.
+    pub fn copied_data(&self, op: OpId) -> Option<&IoBuffer> {
+        self.all.get(&op).filter(|entry| entry.is_copied)?.data.as_ref()
     }
 
     pub fn give_to_kernel(&mut self, op: OpId) {
@@ -174,9 +181,9 @@ mod tests {
     #[test]
     fn data_on_which_the_kernel_works_is_neither_replaced_nor_freed() {
         let (mut ops, mut pool, op) = (Ops::default(), BufferPool::default(), OpId(1));
-        ops.receive(op, IoBuffer::new(512));
+        ops.receive(op, IoBuffer::new(512), &Message::ReadData { op });
         ops.give_to_kernel(op);
-        ops.receive(op, IoBuffer::new(4096));
+        ops.receive(op, IoBuffer::new(4096), &Message::ReadData { op });
         ops.forget(op, &mut pool);
         ops.forget_those_of_link();
         assert_eq!(ops.data(op).map(IoBuffer::len), Some(512));

@@ -36,6 +36,8 @@ pub struct Links {
     /// They are over, but the kernel still works on them.
     old: Vec<Link>,
     asked_at: Option<Instant>,
+    /// From its last hello.
+    partners_trim: Option<Trim>,
 }
 
 impl Links {
@@ -56,8 +58,9 @@ impl Links {
         self.present.as_ref()?.session.version()
     }
 
+    /// `None`: the partner has not greeted since the disk was opened.
     pub fn partners_trim(&self) -> Option<Trim> {
-        self.present.as_ref()?.session.partners_trim()
+        self.partners_trim
     }
 
     /// `None`: there is no link.
@@ -342,7 +345,7 @@ impl Thread {
             return self.greeted(*hello);
         }
         if let (Some(op), Some(buffer)) = (data_op(&message), data) {
-            self.ops.receive(op, buffer);
+            self.ops.receive(op, buffer, &message);
         }
         let before = self.actions.len();
         self.tell(Told::Received(message));
@@ -355,6 +358,7 @@ impl Thread {
             self.drop_link();
             return;
         }
+        self.links.partners_trim = self.links.present.as_ref().and_then(|link| link.session.partners_trim());
         self.tell(Told::Received(Message::Hello(hello)));
         if self.links.present.is_some() && !self.links.is_up {
             self.links.is_up = true;
