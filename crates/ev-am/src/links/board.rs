@@ -11,7 +11,8 @@
 //!
 //! Paths are numbered in the order of preference: private links first, the management network last. A stream is not moved from
 //! one private link to another: that would break what goes over it and win nothing. But a stream leaves a path on which the
-//! hosts have found a fault, as soon as a sound path answers.
+//! hosts have found a fault, as soon as a sound path answers. The guest's memory takes a private link that no disk uses, if
+//! there is one when it connects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,6 +29,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The management network is taken when it has been up for so long: at the start all paths come up within moments of each other, and a
 /// stream that must move a few seconds later breaks what goes over it.
 const PRIVATE_LINK_WAIT: Duration = Duration::from_millis(1_000);
+/// At the start, the memory waits for so long for a private link of its own.
+const OWN_LINK_WAIT: Duration = Duration::from_millis(200);
 /// What is said of a stream so soon after it was connected is about the one that it replaced. If not, it is said again.
 const REPLACED_SAID: Duration = Duration::from_millis(200);
 
@@ -187,15 +190,36 @@ impl Board {
             (true, false) => settled,
             _ => Some(path) == management && is_private && steady,
         };
+        let apart = self.path_for_memory(now, best);
         for (channel, stream) in &mut self.streams {
             let old = match *stream {
                 Stream::Idle { retry_at } if now >= retry_at && (is_private || settled) => None,
                 Stream::Connected { path, move_at, .. } if is_better_than(path) && now >= move_at => Some(path),
                 Stream::Idle { .. } | Stream::Connecting { .. } | Stream::Connected { .. } => continue,
             };
-            *stream = Stream::Connecting { path: best, old };
-            out.push(LinkAction::Connect { channel: *channel, path: best });
+            let Some(path) = (if *channel == Channel::Memory { apart } else { Some(best) }) else { continue };
+            *stream = Stream::Connecting { path, old };
+            out.push(LinkAction::Connect { channel: *channel, path });
         }
+    }
+
+    /// `best`: the path of the other streams that connect now. `None`: a better one may come up in a moment.
+    fn path_for_memory(&self, now: Instant, best: usize) -> Option<usize> {
+        let disks = self.streams.iter().filter(|(channel, _)| matches!(channel, Channel::Disk(_)));
+        let of_disks: BTreeSet<usize> = disks
+            .map(|(_, stream)| match *stream {
+                Stream::Connecting { path, .. } | Stream::Connected { path, .. } if self.is_sound_link(path) => path,
+                Stream::Idle { .. } | Stream::Connecting { .. } | Stream::Connected { .. } => best,
+            })
+            .collect();
+        let free = || (0..self.paths.len()).filter(|path| self.is_sound_link(*path) && !of_disks.contains(path));
+        let has_waited = self.paths.iter().flatten().any(|since| now >= since.after(OWN_LINK_WAIT));
+        free().find(|path| self.paths[*path].is_some()).or((has_waited || free().next().is_none()).then_some(best))
+    }
+
+    /// Whether it is a private link without a known fault.
+    fn is_sound_link(&self, path: usize) -> bool {
+        path + 1 < self.paths.len() && !self.avoided.contains(&path)
     }
 }
 
@@ -282,6 +306,39 @@ mod tests {
         step(&mut board, 3_001, LinkEvent::Connected { channel: DISK, path: 1 });
         board.avoid([].into());
         assert_eq!(step(&mut board, 60_000, LinkEvent::Tick), []);
+    }
+
+    fn over(channel: Channel, path: usize) -> LinkAction {
+        LinkAction::Connect { channel, path }
+    }
+
+    #[test]
+    fn memory_and_disks_take_different_private_links_whichever_answers_first() {
+        for (first, second) in [(0, 1), (1, 0)] {
+            let mut board = Board::new(3, [DISK, Channel::Memory]);
+            assert_eq!(step(&mut board, 0, LinkEvent::PathUp(first)), [over(DISK, first)]);
+            assert_eq!(step(&mut board, 5, LinkEvent::PathUp(second)), [over(Channel::Memory, second)]);
+        }
+    }
+
+    #[test]
+    fn the_memory_shares_the_only_sound_link_and_is_not_moved_from_it() {
+        let mut board = Board::new(2, [DISK, Channel::Memory]);
+        assert_eq!(step(&mut board, 0, LinkEvent::PathUp(0)), [over(DISK, 0), over(Channel::Memory, 0)]);
+
+        let mut board = Board::new(3, [DISK, Channel::Memory]);
+        step(&mut board, 0, LinkEvent::PathUp(0));
+        step(&mut board, 0, LinkEvent::PathUp(MANAGEMENT));
+        assert_eq!(step(&mut board, 200, LinkEvent::Tick), [over(Channel::Memory, 0)]);
+        step(&mut board, 201, LinkEvent::Connected { channel: Channel::Memory, path: 0 });
+        step(&mut board, 300, LinkEvent::PathUp(1));
+        assert_eq!(step(&mut board, 60_000, LinkEvent::Tick), []);
+
+        step(&mut board, 60_000, LinkEvent::StreamDown { channel: Channel::Memory });
+        assert_eq!(step(&mut board, 60_100, LinkEvent::Tick), [over(Channel::Memory, 1)]);
+        step(&mut board, 60_101, LinkEvent::Connected { channel: Channel::Memory, path: 1 });
+        board.avoid([1].into());
+        assert_eq!(step(&mut board, 60_200, LinkEvent::Tick), [over(Channel::Memory, 0)]);
     }
 
     #[test]
