@@ -59,6 +59,17 @@ pub fn net_snmp() -> PathBuf {
     folder
 }
 
+/// The kernel of Memtest86+, which `cargo xtask setup` unpacks.
+///
+/// # Panics
+/// It is not there.
+#[must_use]
+pub fn memtest() -> PathBuf {
+    let file = programs().parent().expect("target/debug lies in target").join("boot-loaders/boot/memtest86+x64.bin");
+    assert!(file.exists(), "{} is missing: run cargo xtask setup", file.display());
+    file
+}
+
 /// Options of `ev` for so many disks on which a guest only counts.
 fn counted_disks(count: u64) -> impl Iterator<Item = String> {
     (0..count).flat_map(|_| ["--disk", "16M"].map(str::to_owned))

@@ -37,7 +37,7 @@ pub use changed_qemu::ChangedQemu;
 pub use client::{ClientError, in_client};
 pub use console::use_console;
 pub use far::Far;
-pub use guests::{BootSector, DebianGuest, Installer, TinyImage, net_snmp, programs};
+pub use guests::{BootSector, DebianGuest, Installer, TinyImage, memtest, net_snmp, programs};
 pub use lab::{TestLab, logged};
 pub use load::{Load, LoadReport, Service};
 pub use loop_device::LoopDevice;

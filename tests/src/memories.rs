@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -34,6 +35,17 @@ impl Memories {
         eventually("a checkpoint", LIMIT, || failpoint.taken_by().ok_or("none was taken"));
         let of = |host: &str| memory_files(system.lab.qemu_of(host, system.vm));
         Self { active: of(active), standby: of(&system.other_than(active)) }
+    }
+
+    /// Overwrites a page of the running guest, behind its back.
+    ///
+    /// # Panics
+    /// If no guest runs on that host.
+    pub fn damage(system: &System<'_>, active: &str, address: u64) {
+        let files = memory_files(system.lab.qemu_of(active, system.vm)).into_values();
+        let largest = files.max_by_key(|path| fs::metadata(path).map_or(0, |found| found.len()));
+        let memory = fs::File::options().write(true).open(largest.expect("QEMU has memory"));
+        memory.and_then(|memory| memory.write_all_at(&[0xa7; PAGE_BYTES], address)).expect("QEMU is running");
     }
 
     /// Waits until the standby has applied the checkpoint, and returns the number of pages that are not all zeroes.

@@ -26,6 +26,11 @@ fn ten_hosts_die_in_turn_and_a_guest_of_qemu_10_loses_nothing() {
     hosts_die_in_turn(&TestLab::up_with_qemu_10(2, 1));
 }
 
+#[test]
+fn memtest_continues_through_takeovers_without_an_error() {
+    crate::level3::memtest::continues_through_takeovers(&TestLab::up(2, 1), Some(KVM));
+}
+
 fn hosts_die_in_turn(lab: &TestLab) {
     let (system, stream) = protected(lab, Pool::create(lab));
     let load = Load::start(lab, 0, || TinyGuest::connect_patiently(TinyImage::ADDRESS));

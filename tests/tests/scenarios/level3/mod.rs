@@ -4,6 +4,7 @@ mod boot;
 mod database;
 mod links;
 mod measure;
+pub mod memtest;
 mod power;
 mod programs;
 pub mod proof;
