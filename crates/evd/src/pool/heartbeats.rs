@@ -87,3 +87,45 @@ async fn keep_beating(heart: Heart) {
         tokio::time::sleep(INTERVAL).await;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, UdpSocket};
+
+    use ev_core::ids::MemberId;
+
+    use super::*;
+
+    /// The test's runtime has one thread, so the daemon hangs while the test blocks it.
+    #[tokio::test]
+    async fn heartbeats_stop_while_the_daemon_hangs_and_come_again_afterwards() {
+        let other = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        other.set_nonblocking(true).unwrap();
+        let arrived = || std::iter::from_fn(|| other.recv(&mut [0; 512]).ok()).count();
+        let keys = HeartKeys { own: HeartbeatKey::derive(b"secret"), believed: Vec::new() };
+        let _beating = start(&Heart {
+            pool: PoolId(uuid::Uuid::from_u128(1)),
+            host: MemberId(1),
+            keys: watch::channel(keys).1,
+            addresses: vec![Ipv4Addr::LOCALHOST.into()],
+            port: 0,
+            targets: watch::channel(Targets::from([(MemberId(2), vec![other.local_addr().unwrap()])])).1,
+            quick: watch::channel(BTreeSet::from([MemberId(2)])).1,
+            ear: Arc::default(),
+            has_twin: watch::channel(false).1,
+        });
+        let beats = || {
+            tokio::time::timeout(ev_pace::deadline(Duration::from_secs(10)), async {
+                while arrived() == 0 {
+                    tokio::time::sleep(INTERVAL).await;
+                }
+            })
+        };
+        beats().await.unwrap();
+        std::thread::sleep(SILENCE);
+        arrived();
+        std::thread::sleep(SILENCE);
+        assert_eq!(arrived(), 0);
+        beats().await.unwrap();
+    }
+}
