@@ -19,7 +19,8 @@ pub(crate) const REPORT_FILE_NAME: &str = "evenkeel-ram-report";
 /// Memory file in which the library finds the age of a checkpoint.
 pub(crate) const CLOCK_FILE_NAME: &str = "evenkeel-clock";
 const UFFD_DEVICE: &str = "/dev/userfaultfd";
-const LIBRARY_NAME: &str = "libev_ramtrack.so";
+/// The file of the preloaded library.
+pub const LIBRARY_NAME: &str = "libev_ramtrack.so";
 /// Where packages put it.
 const LIBRARY_INSTALLED: &str = "/usr/lib/evenkeel/libev_ramtrack.so";
 

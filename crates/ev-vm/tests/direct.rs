@@ -16,6 +16,7 @@ async fn each_build_passes_the_self_test_for_itself_alone() {
         let folders = Folders::new();
         let mut spec = folders.spec(machine);
         spec.disks.clear();
+        spec.memory = tracked(spec.memory_mib);
         let guest = Ending(Guest::start(&qemu, &tcg(), &spec).await.unwrap());
         let build = Build::of(&guest, "tcg").unwrap();
         assert!(!build.has_passed(records.path()), "{machine} counts on {passed:?}");
@@ -26,6 +27,11 @@ async fn each_build_passes_the_self_test_for_itself_alone() {
         passed.last().unwrap().note_passed(records.path()).unwrap();
         assert!(build.has_passed(records.path()));
         assert!(!Build::of(&guest, "kvm").unwrap().has_passed(records.path()));
+
+        let upgraded = folders.paths.run_dir.join("libev_ramtrack.so");
+        std::fs::copy(library(), &upgraded).unwrap();
+        let tried = try_checkpoints(&qemu, &tcg(), &USER.into(), &folder, Some(&upgraded)).await;
+        assert!(!tried.unwrap().unwrap().has_passed(records.path()), "another library");
     }
 }
 

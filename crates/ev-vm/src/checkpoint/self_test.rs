@@ -7,6 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Instant;
 
+use ev_ram::prepare::LIBRARY_NAME;
+
 use super::calls::Calls;
 use super::capture::{CaptureError, PAUSE_TIME_MAX};
 use super::commands::Commands;
@@ -33,7 +35,7 @@ pub enum SelfTestError {
     Differs,
 }
 
-/// One file of QEMU's program, with one accelerator.
+/// One file of QEMU's program, with one file of the preloaded library and one accelerator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Build(String);
 
@@ -44,7 +46,9 @@ impl Build {
     /// QEMU has ended, or this process may not look into it.
     pub fn of(guest: &Guest, accelerator: &str) -> io::Result<Self> {
         let file = std::fs::metadata(format!("/proc/{}/exe", guest.pid()))?;
-        Ok(Self(format!("{accelerator}-{}-{}-{}-{}", file.dev(), file.ino(), file.size(), file.mtime())))
+        let maps = std::fs::read_to_string(format!("/proc/{}/maps", guest.pid()))?;
+        let library = inode_of_library(&maps).ok_or(io::ErrorKind::NotFound)?;
+        Ok(Self(format!("{accelerator}-{}-{}-{}-{}-{library}", file.dev(), file.ino(), file.size(), file.mtime())))
     }
 
     /// Records in `folder` that it has passed.
@@ -61,6 +65,10 @@ impl Build {
     pub fn has_passed(&self, folder: &Path) -> bool {
         folder.join(&self.0).exists()
     }
+}
+
+fn inode_of_library(maps: &str) -> Option<&str> {
+    maps.lines().find(|line| line.contains(LIBRARY_NAME))?.split_whitespace().nth(4)
 }
 
 /// Pauses a running guest by direct calls, and has its devices saved in both ways. Blocks.

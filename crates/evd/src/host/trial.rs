@@ -65,6 +65,10 @@ impl Trials {
                 if is_first {
                     tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
                 }
+                // An earlier `evd` may have seen the same build pass.
+                if matches!(why, SelfTestError::Differs) {
+                    let _absent_is_fine = std::fs::remove_dir_all(self_tests(config));
+                }
                 (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
             }
             Err(why) => (MemoryTracking::Fails(why.to_string()), false),
