@@ -28,6 +28,24 @@ fn cut_private_links_are_not_noticed() {
 }
 
 #[test]
+fn memory_and_disks_use_different_private_links() {
+    let lab = TestLab::up(2, 1);
+    let (_system, load) = System::tiny_with_writes(&lab);
+    load.wait_for_more(300, deadline(Duration::from_secs(60)));
+    let sockets = lab.command("h1", "ss").unwrap().args(["-tinpOH", "state", "established"]).output().unwrap();
+    let sockets = String::from_utf8(sockets.stdout).unwrap();
+    let sent_to = |line: &str| {
+        let bytes: u64 = line.split_once("bytes_sent:")?.1.split(' ').next()?.parse().ok()?;
+        Some((bytes, line.split_whitespace().nth(3)?.rsplit_once(':')?.0.to_owned()))
+    };
+    let mut streams: Vec<_> = sockets.lines().filter(|line| line.contains("\"ev-am\"")).filter_map(sent_to).collect();
+    streams.sort_unstable();
+    let [.., (_, disk), (_, memory)] = &streams[..] else { panic!("{sockets}") };
+    assert_ne!(disk, memory, "{streams:?}");
+    load.stop();
+}
+
+#[test]
 fn a_link_that_is_cut_one_way_is_not_noticed() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);
@@ -47,7 +65,7 @@ fn a_link_that_is_cut_one_way_is_not_noticed() {
 fn a_link_that_begins_to_lose_packets_is_left_within_a_second() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);
-    // The streams are on one of them, and move to the other one.
+    // The disks are on one of them, and the memory is on the other one.
     for network in [Network::Private1, Network::Private2] {
         stream.take_longest_gap();
         lab.spoil(network, Flaw::Loss(5)).expect("spoils");
