@@ -14,6 +14,7 @@
 //! gives memory back. Whoever adds one must make it an obstacle to Level 3.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -115,6 +116,8 @@ pub struct RamTracker {
     faults: FaultCounter,
     memory: Arc<GuestMemory>,
     stripes: Vec<Stripe>,
+    /// For each stripe: the memory file has been seen to have a page in it.
+    used: Vec<AtomicBool>,
 }
 
 impl RamTracker {
@@ -140,7 +143,8 @@ impl RamTracker {
             log = Some(opened);
         }
         stripes.extend(memory.addresses().iter().flat_map(cut).map(Stripe::Scanned));
-        let tracker = Self { tables, log, has_kvm: has_kvm(pid).map_err(process)?, faults, memory, stripes };
+        let used = stripes.iter().map(|_| AtomicBool::new(false)).collect();
+        let tracker = Self { tables, log, has_kvm: has_kvm(pid).map_err(process)?, faults, memory, stripes, used };
         // Said by the kernel itself: does it note writes there?
         tracker.arm().map_err(|error| match error {
             PassError::Scan { source } | PassError::Copy { source } => unsupported("PAGEMAP_SCAN", source),
@@ -249,10 +253,12 @@ impl RamTracker {
         // KVM's log is better read while QEMU saves its devices.
         while self.log.is_none() && found.pages <= PAGES_ALONE_MAX && start.elapsed() < time && !self.is_over(*at) {
             let Some(stripe) = self.stripes.get(at.from_start) else { break };
-            self.written(*stripe, |first, count| {
-                found.runs.push((first, count));
-                found.pages += count;
-            })?;
+            if self.may_have_written(at.from_start) {
+                self.written(*stripe, |first, count| {
+                    found.runs.push((first, count));
+                    found.pages += count;
+                })?;
+            }
             at.from_start += 1;
         }
         Ok(found)
@@ -330,8 +336,18 @@ impl RamTracker {
     fn may_have_written(&self, index: usize) -> bool {
         match (self.stripes.get(index), &self.log) {
             (Some(Stripe::Logged(group)), Some(log)) => log.board.may_have(*group),
+            (Some(Stripe::Scanned(part)), _) if !self.has_kvm => self.is_used(index, *part),
             _ => true,
         }
+    }
+
+    /// A write gives its page a place in the memory file, for good. A stripe without any need not be scanned, which would take as
+    /// long as for a full one.
+    fn is_used(&self, index: usize, part: Addresses) -> bool {
+        let Some(used) = self.used.get(index).filter(|used| !used.load(Ordering::Relaxed)) else { return true };
+        let is_hole = matches!(self.memory.next_data(part.first, PageNumber(part.first.0 + part.pages)), Ok(None));
+        used.store(!is_hole, Ordering::Relaxed);
+        !is_hole
     }
 
     /// Calls `each` with the runs of written pages in a stripe. The kernel already notes the next write to these pages.
