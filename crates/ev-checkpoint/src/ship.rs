@@ -1,6 +1,6 @@
 //! The active host's end of the memory stream: a thread that sends what was captured, as differences.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -25,6 +25,8 @@ use crate::wire::{self, BODY_BYTES_USUAL, End};
 const JOBS_MAX: usize = 8;
 /// What sockets take at once, whatever the link carries: only behind that the time of writing tells how fast it is.
 const BUFFERED_BYTES: usize = 8 << 20;
+/// Frames are gathered up to this length, so that a small checkpoint wakes the standby once.
+const GATHERED_BYTES: usize = 60 << 10;
 /// Pages that are read at once while the whole memory is sent.
 const FILL_PAGES: usize = 64;
 
@@ -203,7 +205,7 @@ impl From<NoSuchPage> for io::Error {
 
 pub(crate) struct Sender {
     session: Session,
-    stream: MemoryStream,
+    stream: BufWriter<MemoryStream>,
     memory: SentPages,
     state: SentPages,
     epoch: Epoch,
@@ -227,7 +229,7 @@ impl Sender {
     ) -> Self {
         Self {
             session,
-            stream,
+            stream: BufWriter::with_capacity(GATHERED_BYTES, stream),
             memory,
             state: SentPages::new(state_pages_max(), state_pages_max()),
             epoch: Epoch::FIRST,
@@ -264,7 +266,8 @@ impl Sender {
             first = end.0;
         }
         reach(Step::ActiveFilling);
-        self.send(wire::PAGES)
+        self.send(wire::PAGES)?;
+        self.stream.flush()
     }
 
     fn begin(&mut self) {
@@ -311,9 +314,12 @@ impl Sender {
     fn device_state(&mut self, state: &[u8]) -> io::Result<()> {
         self.begin();
         for (number, chunk) in (0_u32..).zip(state.chunks(PAGE_BYTES)) {
+            let old = self.state.get(number)?;
+            if old.is_some_and(|old| old == chunk) {
+                continue;
+            }
             let mut page = [0; PAGE_BYTES];
             page[..chunk.len()].copy_from_slice(chunk);
-            let old = self.state.get(number)?;
             entry::encode(number, old, &page, &mut self.packer, &mut self.body);
             self.state.note(number, &page, self.epoch)?;
             if self.body.len() >= BODY_BYTES_USUAL {
