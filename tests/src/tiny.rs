@@ -61,7 +61,8 @@ impl TinyGuest {
 
     /// Sends one command, returns the answer's words.
     pub fn call(&mut self, command: &str) -> Result<Vec<String>, ClientError> {
-        writeln!(self.reader.get_mut(), "{command}")?;
+        // In one packet. `writeln!` would send two, and at Level 3 the guest's acknowledgement of the first one takes a checkpoint.
+        self.reader.get_mut().write_all(format!("{command}\n").as_bytes())?;
         self.answer()
     }
 
