@@ -12,7 +12,7 @@ use super::{BOOT_LIMIT, MEASURED, MEMORY_MIB};
 const SCALE: &str = "64";
 /// So many clients hide the delay of each answer.
 const MANY_CLIENTS: u32 = 64;
-/// Connecting so many clients to an emulated guest takes seconds of it.
+/// Connecting so many clients to an emulated guest takes seconds of it, and all of it on a slow machine.
 const MANY_CLIENTS_TIME: Duration = Duration::from_secs(25);
 
 struct Measured {
@@ -49,7 +49,7 @@ pub fn figures(lab: &TestLab, pool: Pool<'_>, is_quick: bool) -> Vec<(&'static s
 }
 
 fn measure(lab: &TestLab, vm: &Vm<'_>, is_quick: bool) -> Measured {
-    let of_many = || transactions_per_s(lab, MANY_CLIENTS, MANY_CLIENTS_TIME);
+    let of_many = || transactions_per_s(lab, MANY_CLIENTS, ev_pace::deadline(MANY_CLIENTS_TIME));
     let (before, start) = (vm.processor_s(), Instant::now());
     let per_s = of_many();
     let (after, transactions) = (vm.processor_s(), per_s * start.elapsed().as_secs_f64());
