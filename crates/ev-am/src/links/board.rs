@@ -29,7 +29,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// The management network is taken when it has been up for so long: at the start all paths come up within moments of each other, and a
 /// stream that must move a few seconds later breaks what goes over it.
 const PRIVATE_LINK_WAIT: Duration = Duration::from_millis(1_000);
-/// At the start, the memory waits for so long for a private link of its own.
+/// After the first path has come up, the memory stream waits this long for a private link that no disk uses.
 const OWN_LINK_WAIT: Duration = Duration::from_millis(200);
 /// What is said of a stream so soon after it was connected is about the one that it replaced. If not, it is said again.
 const REPLACED_SAID: Duration = Duration::from_millis(200);

@@ -88,7 +88,7 @@ impl ReadReply {
     }
 
     fn with_header(self, data_bytes: usize, put: impl FnOnce(&[u8])) {
-        assert_eq!(u32::try_from(data_bytes), Ok(self.extent.length), "a read is answered with what was asked for");
+        assert_eq!(u32::try_from(data_bytes), Ok(self.extent.length), "the reply is as long as the read request");
         match self.form {
             ReplyForm::Simple => put(simple(self.cookie, 0).as_bytes()),
             ReplyForm::Structured => {

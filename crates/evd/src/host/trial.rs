@@ -66,8 +66,12 @@ impl Trials {
                     tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
                 }
                 // An earlier `evd` may have seen the same build pass.
-                if matches!(why, SelfTestError::Differs) {
-                    let _absent_is_fine = std::fs::remove_dir_all(self_tests(config));
+                if matches!(why, SelfTestError::Differs)
+                    && let Err(error) = std::fs::remove_dir_all(self_tests(config))
+                    && error.kind() != std::io::ErrorKind::NotFound
+                {
+                    let folder = self_tests(config);
+                    tracing::error!(?folder, %error, "cannot remove the records of QEMU's self-tests; remove this folder");
                 }
                 (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
             }

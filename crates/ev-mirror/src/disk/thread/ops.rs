@@ -12,7 +12,7 @@ use crate::pipe::Pipe;
 /// An operation of a guest, of the engine, or of the partner.
 struct Op {
     data: Option<IoBuffer>,
-    /// What was read for a guest, if it is not in `data`.
+    /// The pipe with the data of a large read. Other reads use `data`.
     piped: Option<Pipe>,
     /// Its data was read from the other replica.
     is_copied: bool,
@@ -88,7 +88,7 @@ impl Ops {
         self.all.get_mut(&op)?.data.as_mut()
     }
 
-    /// What a read has brought. If the partner was asked after this host's replica, its data counts.
+    /// The data of a read. If both hosts have read it, the partner's data counts: the partner is asked only after this host.
     pub fn take_read(&mut self, op: OpId) -> Verdict {
         let Some(entry) = self.all.get_mut(&op) else { return Verdict::Failed };
         let piped = entry.piped.take().map(Verdict::Piped);
