@@ -1,9 +1,11 @@
-//! Enlarges the send buffers of another process's Unix sockets. QEMU has no option for that, and its user may not go beyond
-//! `net.core.wmem_max`.
+//! Finds the process at the other end of a Unix socket, and enlarges its send buffers. QEMU has no option for that, and its user
+//! may not go beyond `net.core.wmem_max`.
 
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 
+use nix::sys::socket::getsockopt;
+use nix::sys::socket::sockopt::PeerCredentials;
 use rustix::io::Errno;
 use rustix::net::{SocketAddrAny, SocketAddrUnix, getpeername, getsockname, sockopt};
 use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, pidfd_getfd, pidfd_open};
@@ -28,6 +30,16 @@ impl Sockets<'_> {
 
 fn path_of(address: Option<SocketAddrAny>) -> Option<Vec<u8>> {
     SocketAddrUnix::try_from(address?).ok()?.path_bytes().map(<[u8]>::to_vec)
+}
+
+/// The id of the process at the other end of `socket`.
+///
+/// # Errors
+/// `NotFound`: there is none, or it is outside of this process's PID namespace.
+pub fn peer(socket: &impl AsFd) -> io::Result<u32> {
+    // Linux gives the id 0 for those, which rustix's type can't hold.
+    let pid = u32::try_from(getsockopt(socket, PeerCredentials)?.pid()).ok().filter(|pid| *pid != 0);
+    pid.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the process at the other end of the socket is unknown"))
 }
 
 /// A descriptor of the process, through which its own descriptors can be had.
@@ -59,4 +71,17 @@ pub fn enlarge(pid: u32, sockets: Sockets<'_>, bytes: usize) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::{UnixDatagram, UnixStream};
+
+    use super::*;
+
+    #[test]
+    fn a_peer_without_an_id_is_not_found() {
+        assert_eq!(peer(&UnixStream::pair().unwrap().0).unwrap(), std::process::id());
+        assert_eq!(peer(&UnixDatagram::unbound().unwrap()).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
 }

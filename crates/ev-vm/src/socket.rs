@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use crate::launch::read_pid;
 use crate::spec::PID_FILE;
@@ -21,7 +21,7 @@ pub fn connect_to_qemu(path: &Path) -> io::Result<UnixStream> {
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None)?;
     rustix::net::connect(&socket, &SocketAddrUnix::new(path)?)?;
-    let listener = sockopt::socket_peercred(&socket)?.pid.as_raw_nonzero().get().unsigned_abs();
+    let listener = ev_sockets::peer(&socket)?;
     // Only root can write to the run folder, and so to this file.
     if read_pid(&path.with_file_name(PID_FILE)) != Some(listener) {
         let text = format!(

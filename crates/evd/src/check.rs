@@ -127,11 +127,9 @@ fn real_time(trial: &std::io::Result<()>) -> Finding {
 
 /// Whether Linux may swap the running evd. Before its first start: whether its unit could not forbid that.
 fn may_swap_daemon(config: &Config) -> bool {
-    let daemon = UnixStream::connect(config.local_socket())
-        .ok()
-        .and_then(|socket| rustix::net::sockopt::socket_peercred(socket).ok());
+    let daemon = UnixStream::connect(config.local_socket()).ok().and_then(|socket| ev_sockets::peer(&socket).ok());
     match daemon {
-        Some(daemon) => control_group::may_be_swapped(daemon.pid.as_raw_nonzero().get().unsigned_abs()),
+        Some(daemon) => control_group::may_be_swapped(daemon),
         None => control_group::of_host().and_then(|group| control_group::check(&group)).is_err(),
     }
 }

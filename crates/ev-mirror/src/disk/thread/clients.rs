@@ -172,7 +172,7 @@ impl Thread {
 
     fn enlarge_both_ends(&self, socket: &UnixStream) -> io::Result<()> {
         rustix::net::sockopt::set_socket_send_buffer_size_force(socket, SEND_BYTES)?;
-        let client = rustix::net::sockopt::socket_peercred(socket)?.pid.as_raw_pid().unsigned_abs();
+        let client = ev_sockets::peer(socket)?;
         let path = self.spec.nbd_socket.as_ref().ok_or(io::ErrorKind::NotFound)?;
         ev_sockets::enlarge(client, Sockets::ConnectedTo(path.as_os_str().as_bytes()), SEND_BYTES)
     }
