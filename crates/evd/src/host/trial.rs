@@ -1,6 +1,6 @@
 //! What a trial guest shows about Level 3 on this host: whether memory can be followed, and whether QEMU can be paused by direct calls.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use ev_core::pool::MemoryTracking;
@@ -65,14 +65,7 @@ impl Trials {
                 if is_first {
                     tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
                 }
-                // An earlier `evd` may have seen the same build pass.
-                if matches!(why, SelfTestError::Differs)
-                    && let Err(error) = std::fs::remove_dir_all(self_tests(config))
-                    && error.kind() != std::io::ErrorKind::NotFound
-                {
-                    let folder = self_tests(config);
-                    tracing::error!(?folder, %error, "cannot remove the records of QEMU's self-tests; remove this folder");
-                }
+                forget_passes_after(&why, &self_tests(config));
                 (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
             }
             Err(why) => (MemoryTracking::Fails(why.to_string()), false),
@@ -87,9 +80,30 @@ impl Trials {
     }
 }
 
+/// An earlier `evd` may have seen the same build pass. A trial that could not be finished says nothing against that.
+fn forget_passes_after(failure: &SelfTestError, folder: &Path) {
+    if matches!(failure, SelfTestError::Differs)
+        && let Err(error) = std::fs::remove_dir_all(folder)
+        && error.kind() != std::io::ErrorKind::NotFound
+    {
+        tracing::error!(?folder, %error, "cannot remove the records of QEMU's self-tests; remove this folder");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_self_test_with_different_bytes_removes_earlier_passes() {
+        let folder = tempfile::tempdir().unwrap();
+        let record = folder.path().join("a build");
+        std::fs::write(&record, []).unwrap();
+        forget_passes_after(&SelfTestError::Unknown, folder.path());
+        assert!(record.exists());
+        forget_passes_after(&SelfTestError::Differs, folder.path());
+        assert!(!record.exists());
+    }
 
     #[test]
     fn a_failed_trial_holds_for_a_while_and_a_good_one_as_long_as_nothing_else_is_installed() {
