@@ -3,7 +3,7 @@
 //! - `links`, `ports` and `keep_out` set up bridges, their uplinks, and tunnels between hosts.
 //! - `tap`, `pump`, `gate` and `hold` carry frames between QEMU and a bridge, and decide when a frame may leave.
 //! - `private`, `packet_socket` and `frame` let a guest leave checksums and the cutting of TCP segments to the host.
-//! - `learned` and `announce` tell the network where a guest is after a move or a takeover.
+//! - `learned`, `announce` and `forwarding` tell the network where a guest is after a move or a takeover.
 //! - `link_watch`, `arp` and `ping` check whether links work and addresses answer.
 //! - `trial` finds out which interfaces the kernel supports.
 
@@ -11,6 +11,7 @@
 
 pub mod announce;
 pub mod arp;
+mod forwarding;
 mod frame;
 pub mod gate;
 pub mod hold;

@@ -43,6 +43,33 @@ fn a_bridge_is_made_once_and_gets_an_uplink_and_a_tap() {
 }
 
 #[test]
+fn a_bridge_forgets_only_one_learned_address() {
+    in_namespace(|| async {
+        let links = Links::open().unwrap();
+        let entries = [("learned", "dynamic"), ("other", "dynamic"), ("set", "static")];
+        let bridge = |words: String| Command::new("bridge").args(words.split(' ')).output().unwrap().stdout;
+        let neighbour = MacAddress([0x52, 0x54, 0, 0, 0, 2]);
+        for (name, kind) in entries {
+            links.ensure_bridge(name, 1500).await.unwrap();
+            ip(&format!("link add {name}0 type veth peer name {name}1"));
+            ip(&format!("link set {name}1 up"));
+            links.attach_uplink(name, &format!("{name}0")).await.unwrap();
+            for mac in [MAC, neighbour] {
+                bridge(format!("fdb add {mac} dev {name}0 master {kind}"));
+            }
+        }
+        for name in ["learned", "learned", "set"] {
+            links.forget(name, MAC).await.unwrap();
+        }
+        let known = entries.map(|(name, _)| {
+            let shown = String::from_utf8(bridge(format!("fdb show br {name}"))).unwrap();
+            [MAC, neighbour].map(|mac| shown.contains(&mac.to_string()))
+        });
+        assert_eq!(known, [[false, true], [true, true], [true, true]]);
+    });
+}
+
+#[test]
 fn a_router_in_the_guests_network_can_not_give_the_host_an_address_on_a_new_bridge() {
     in_namespace(|| async {
         let links = Links::open().unwrap();

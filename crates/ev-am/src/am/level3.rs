@@ -291,6 +291,7 @@ impl Am {
             firmware_disk: self.disks.firmware_replica(),
             storage_timeout: Duration::from_millis(self.config.times.storage_timeout_ms) / LEVEL3_PART,
             heard: HeardFile::make(&self.config.run_dir).ok(),
+            alive: self.network.alive(),
         };
         self.part = Part::Standby(Waiting::start(spec, self.outbox.wanted.clone()));
     }

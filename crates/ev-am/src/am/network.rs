@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ev_net::OutputHold;
 use ev_wire::am::AmConfig;
+use tokio::sync::watch;
 
 use super::Am;
 use super::part::Part;
@@ -16,6 +17,8 @@ pub(super) struct Network {
     filters: Filters,
     /// On a standby that holds the memory: they keep the frames that arrive for the guest.
     keeping: Option<Nics>,
+    /// Tells them that the active side runs.
+    alive: watch::Sender<()>,
     learned: Learned,
     writer: Writer,
 }
@@ -25,6 +28,7 @@ impl Network {
         Self {
             filters: Filters::new(&config.filters),
             keeping: None,
+            alive: watch::Sender::new(()),
             learned: Learned::read(&paths.learned()),
             writer: Writer::default(),
         }
@@ -32,6 +36,10 @@ impl Network {
 
     pub(super) fn reconfigure(&mut self, config: &AmConfig) {
         self.filters.set(&config.filters);
+    }
+
+    pub(super) fn alive(&self) -> watch::Sender<()> {
+        self.alive.clone()
     }
 
     pub(super) fn learned(&self) -> &Learned {
@@ -64,7 +72,14 @@ impl Am {
 
     fn new_keeping_nics(&self) -> Nics {
         let gate = Arc::clone(&self.gate);
-        Nics::keeping(&self.guest_paths(), Arc::new(move || gate.is_open()), OutputHold::new(), &self.network.filters)
+        let Network { filters, alive, .. } = &self.network;
+        Nics::keeping(
+            &self.guest_paths(),
+            Arc::new(move || gate.is_open()),
+            OutputHold::new(),
+            filters,
+            alive.subscribe(),
+        )
     }
 
     /// Frames are kept while the guest could continue here.

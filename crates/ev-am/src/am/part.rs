@@ -166,8 +166,15 @@ mod tests {
         let (config, storage_timeout) = (sample(), Duration::from_secs(1));
         let make_spec: MakeSpec = Box::new(|| Err("not needed".to_owned()));
         let qemu = Qemu::at(Path::new("/bin/false"), None);
-        let spec =
-            WaitingSpec { qemu, make_spec, disks: Vec::new(), storage_timeout, heard: None, firmware_disk: None };
+        let spec = WaitingSpec {
+            qemu,
+            make_spec,
+            disks: Vec::new(),
+            storage_timeout,
+            heard: None,
+            alive: tokio::sync::watch::Sender::new(()),
+            firmware_disk: None,
+        };
         let standby = Waiting::start(spec, mpsc::channel(1).0);
         assert!(!Part::Idle.has_guest());
         let hold = OutputHold::new();

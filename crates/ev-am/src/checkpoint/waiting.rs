@@ -65,6 +65,8 @@ pub struct WaitingSpec {
     pub storage_timeout: Duration,
     /// Without it, the pool master waits for the whole detection time.
     pub heard: Option<HeardFile>,
+    /// Gets each [`LaneMessage::Alive`].
+    pub alive: tokio::sync::watch::Sender<()>,
 }
 
 type Outcome = oneshot::Sender<Result<TakenOver, String>>;

@@ -1,5 +1,6 @@
 //! The guest's NICs: a TAP on the network's bridge for each, frames carried under the gate, neighbours told.
 
+mod doubt;
 mod filters;
 pub mod learned;
 
@@ -12,6 +13,8 @@ use ev_core::vm::{NicConfig, Vm};
 use ev_net::{Continued, FrameGate, Links, LinksError, NicPump, NicPumpSpec, OutputHold, Tap, TapError, announce};
 use ev_vm::GuestPaths;
 
+pub use doubt::Alive;
+use doubt::Doubt;
 pub use filters::Filters;
 use learned::Learned;
 
@@ -39,8 +42,8 @@ struct WaysOut {
     gate: Arc<dyn FrameGate>,
     hold: Arc<OutputHold>,
     filters: Filters,
-    /// The guest does not run here yet.
-    is_keeping: bool,
+    /// `Some`: the guest does not run here yet.
+    keeping: Option<Alive>,
 }
 
 struct Place {
@@ -55,6 +58,7 @@ struct Place {
 struct Connected {
     tap: Tap,
     pump: NicPump,
+    doubt: Option<Doubt>,
 }
 
 impl Nics {
@@ -66,17 +70,23 @@ impl Nics {
         hold: Arc<OutputHold>,
         filters: &Filters,
     ) -> Self {
-        let mut nics = Self::keeping(paths, gate, hold, filters);
-        nics.ways_out.is_keeping = false;
+        let ways_out = WaysOut { gate, hold, filters: filters.clone(), keeping: None };
+        let mut nics = Self { places: Vec::new(), ways_out, paths: paths.clone() };
         nics.follow(vm).await;
         nics
     }
 
     /// For a standby. After [`Self::follow`], its NICs keep the frames that arrive for the guest, and send nothing.
-    pub fn keeping(paths: &GuestPaths, gate: Arc<dyn FrameGate>, hold: Arc<OutputHold>, filters: &Filters) -> Self {
+    pub fn keeping(
+        paths: &GuestPaths,
+        gate: Arc<dyn FrameGate>,
+        hold: Arc<OutputHold>,
+        filters: &Filters,
+        alive: Alive,
+    ) -> Self {
         Self {
             places: Vec::new(),
-            ways_out: WaysOut { gate, hold, filters: filters.clone(), is_keeping: true },
+            ways_out: WaysOut { gate, hold, filters: filters.clone(), keeping: Some(alive) },
             paths: paths.clone(),
         }
     }
@@ -102,8 +112,11 @@ impl Nics {
 
     /// The guest has continued here.
     pub fn deliver(&mut self, continued: &Continued) {
-        self.ways_out.is_keeping = false;
-        self.pumps().for_each(|pump| pump.deliver(continued.clone()));
+        self.ways_out.keeping = None;
+        for connected in self.places.iter_mut().filter_map(|place| place.state.as_mut().ok()) {
+            connected.doubt = None;
+            connected.pump.deliver(continued.clone());
+        }
     }
 
     fn pumps(&self) -> impl Iterator<Item = &NicPump> {
@@ -201,7 +214,7 @@ async fn connect(
 ) -> Result<Connected, NicError> {
     let tap = Tap::create(tap_name)?;
     plug(&tap, config).await?;
-    let start = if ways_out.is_keeping { NicPump::start_keeping } else { NicPump::start };
+    let start = if ways_out.keeping.is_some() { NicPump::start_keeping } else { NicPump::start };
     let pump = start(NicPumpSpec {
         name: ev_vm::args::nic_name(config.place),
         socket: socket.to_owned(),
@@ -212,7 +225,7 @@ async fn connect(
         hold: Arc::clone(&ways_out.hold),
         filter: ways_out.filters.of_nic(config),
     })?;
-    Ok(Connected { tap, pump })
+    Ok(Connected { tap, pump, doubt: ways_out.keeping.clone().map(|alive| Doubt::start(alive, config)) })
 }
 
 #[cfg(test)]

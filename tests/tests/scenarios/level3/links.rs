@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use ev_api::vm::VmView;
 use ev_lab::{Direction, Flaw, Network};
 use ev_pace::deadline;
-use ev_tests::{System, TestLab};
+use ev_tests::{System, TestLab, TinyImage};
 
 use super::BLACKOUT_MAX;
 
@@ -24,6 +25,29 @@ fn cut_private_links_are_not_noticed() {
     let view = system.protected("h1");
     assert_eq!(view.active.as_deref(), Some("h1"), "the guest stays where it is");
     system.kill_active(&stream, "h1");
+    system.unnoticed(stream, &["h1", "h2"]);
+}
+
+#[test]
+fn a_packet_that_is_sent_once_during_a_takeover_is_answered_although_the_standby_has_heard_the_guest() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    // So the packet is sent well before the takeover.
+    system.pool.ok("h1", &["pool-set", "--detection", "4000", "--lease", "10000"]);
+    let printed = |node: &str, program: &str, arguments: &[&str]| {
+        String::from_utf8(lab.command(node, program).unwrap().args(arguments).output().unwrap().stdout).unwrap()
+    };
+    let mac = system.pool.json::<VmView>("h1", &["vm-show", system.vm]).nics.remove(0).mac;
+    system.goes_on_elsewhere_after(&stream, "h1", |active| {
+        let known = printed("h2", "bridge", &["fdb", "show"]);
+        assert!(known.contains(&mac), "the guest has announced itself: {known}");
+        lab.kill(active).unwrap();
+        std::thread::sleep(Duration::from_millis(300));
+        let said = printed("client", "busybox", &["ping", "-c1", "-W30", TinyImage::ADDRESS]);
+        assert!(said.contains("1 packets received"), "{said}");
+        let waited_ms: f64 = said.split_once("time=").unwrap().1.split(' ').next().unwrap().parse().unwrap();
+        assert!(waited_ms > 200.0, "the guest ran already: {said}");
+    });
     system.unnoticed(stream, &["h1", "h2"]);
 }
 

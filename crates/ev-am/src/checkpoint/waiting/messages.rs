@@ -62,6 +62,7 @@ impl Driver {
             LaneMessage::Alive { session } => {
                 if let Some(held) = self.held.as_mut().filter(|held| held.session == session) {
                     held.hears_alive = true;
+                    self.spec.alive.send_replace(());
                     let _ = self.spec.heard.as_ref().map(|file| file.note_quick(boot_time()));
                 }
             }

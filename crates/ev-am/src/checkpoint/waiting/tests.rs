@@ -16,6 +16,7 @@ fn driver() -> Driver {
         disks: Vec::new(),
         storage_timeout: APPLY_TIME_MAX,
         heard: None,
+        alive: tokio::sync::watch::Sender::new(()),
         firmware_disk: None,
     };
     Driver::new(spec, mpsc::channel(QUEUE_MAX).0)
