@@ -30,7 +30,7 @@ use ev_engines::checkpoint::Epoch;
 
 use crate::frame::Frame;
 use crate::gate::FrameGate;
-use clients::Clients;
+pub use clients::WaitingClients;
 use delay::Delays;
 use last::Last;
 
@@ -93,7 +93,7 @@ pub struct OutputHold {
     while_heard: OnceLock<Box<dyn FrameGate>>,
     delays: Mutex<Delays>,
     last: Mutex<Last>,
-    clients: Mutex<Clients>,
+    clients: Mutex<WaitingClients>,
     notes_arrivals: AtomicBool,
     arrivals: Mutex<Last>,
     is_watched: AtomicBool,
@@ -274,6 +274,12 @@ impl OutputHold {
 
     pub(crate) fn arrived(&self, frame: Frame<'_>) {
         self.note_passed(Direction::ToGuest, frame);
+        let turn = self.turn_of_what_was_read();
+        if turn != Turn::FREE
+            && let Some(connection) = Passing::of(Direction::ToGuest, frame.bytes).connection
+        {
+            self.clients.lock().unwrap_or_else(PoisonError::into_inner).asked(turn.0, connection);
+        }
         if self.notes_arrivals.load(Ordering::Relaxed) {
             self.arrivals.lock().unwrap_or_else(PoisonError::into_inner).note(Turn::FREE, frame);
         }
@@ -288,10 +294,10 @@ impl OutputHold {
         }
     }
 
-    /// For how many clients frames of the present epoch wait, or have waited in the one before.
+    /// How many clients wait in the present epoch, or have waited in the one before.
     #[must_use]
     pub fn waiting_clients(&self) -> u32 {
-        let count = self.clients.lock().unwrap_or_else(PoisonError::into_inner).count(self.turn_of_what_was_read());
+        let count = self.clients.lock().unwrap_or_else(PoisonError::into_inner).count(self.turn_of_what_was_read().0);
         count.try_into().unwrap_or(u32::MAX)
     }
 
@@ -333,7 +339,7 @@ impl OutputHold {
     pub(crate) fn note_waits(&self, turn: Turn, frame: Frame<'_>) {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).note(turn, frame);
         let Passing { connection, .. } = Passing::of(Direction::FromGuest, frame.bytes);
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner).note(turn, connection);
+        self.clients.lock().unwrap_or_else(PoisonError::into_inner).note(turn.0, connection);
         if self.told.fetch_max(turn.0, Ordering::SeqCst) < turn.0
             && let Some(callback) = self.on_waiting.get()
         {

@@ -31,7 +31,7 @@ pub mod trial;
 pub use announce::announce;
 pub use frame::OFFLOAD_BYTES;
 pub use gate::{FrameGate, OpenGate};
-pub use hold::{AddedDelay, Direction, OutputHold, Passing, Waiting};
+pub use hold::{AddedDelay, Direction, OutputHold, Passing, Waiting, WaitingClients};
 pub use learned::LEARNED_MAX;
 pub use link_watch::{LinkState, LinkWatch, WatchedLink};
 pub use links::{Links, LinksError, has_address};

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use ev_core::time::Instant;
-use ev_net::Direction;
+use ev_net::{Direction, WaitingClients};
 
 /// Further connections are not followed.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -40,12 +40,17 @@ impl Connection {
 pub struct Clients {
     connections: HashMap<u64, Connection>,
     rested_at: Option<Instant>,
-    answered_before: usize,
+    epoch: u64,
+    waiting: WaitingClients,
 }
 
 impl Clients {
     /// Data of a connection has passed.
     pub fn note(&mut self, now: Instant, direction: Direction, connection: u64) {
+        match direction {
+            Direction::ToGuest => self.waiting.asked(self.epoch, connection),
+            Direction::FromGuest => self.waiting.note(self.epoch, Some(connection)),
+        }
         let has_room = self.connections.len() < CONNECTIONS_MAX;
         match (direction, self.connections.get_mut(&connection)) {
             (Direction::FromGuest, Some(known)) => (known.answered_at, known.is_answered) = (Some(now), true),
@@ -62,18 +67,14 @@ impl Clients {
     }
 
     pub fn end_epoch(&mut self, now: Instant) {
-        self.answered_before = self.answered();
+        self.epoch += 1;
         self.connections.retain(|_, known| now.since(known.asked_at) < MEMORY);
         self.connections.values_mut().for_each(|known| known.is_answered = false);
     }
 
-    fn answered(&self) -> usize {
-        self.connections.values().filter(|known| known.is_answered).count()
-    }
-
     /// What [`ev_net::OutputHold::waiting_clients`] would say.
     pub fn would_wait(&self, has_frames: bool) -> u32 {
-        self.answered().max(self.answered_before).max(has_frames.into()).try_into().unwrap_or(u32::MAX)
+        self.waiting.count(self.epoch).max(has_frames.into()).try_into().unwrap_or(u32::MAX)
     }
 
     /// Whether the guest rests, or works only on requests that would not have come yet.
