@@ -6,8 +6,8 @@ use ev_tests::{BESIDE_LOAD, Load, Memories, Pool, Service, System, TestLab, Tiny
 
 use super::{KVM, LIMIT, protected};
 use crate::firmware::ask;
+use crate::level3::kills;
 
-const TAKEOVERS: usize = 10;
 /// Before this takeover, the guest is stopped at a checkpoint, and its memory is compared with the standby's.
 const TAKEOVER_WITH_COMPARISON: usize = 2;
 /// After this many takeovers, the guest's clock may have moved this far against the host's.
@@ -36,7 +36,7 @@ fn hosts_die_in_turn(lab: &TestLab) {
     let load = Load::start(lab, 0, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
     let (boot_id, clock_before) = (system.boot_id(), clock_ahead_us(lab));
     let mut asked = "h1".to_owned();
-    for number in 1..=TAKEOVERS {
+    for number in 1..=kills() {
         load.wait_for_more(5, LIMIT);
         system.assert_runs_with(&asked, KVM);
         let gone_on = system.goes_on_elsewhere_after(&stream, &asked, |active| {
@@ -61,7 +61,7 @@ fn hosts_die_in_turn(lab: &TestLab) {
     println!("{} writes were acknowledged", written.acknowledged);
     assert_eq!((missing.expect("the guest answers"), written.reconnects), (Vec::new(), 0));
     assert_eq!(system.boot_id(), boot_id);
-    let owners: Vec<&str> = ["h1", "h2"].into_iter().cycle().take(TAKEOVERS + 1).collect();
+    let owners: Vec<&str> = ["h1", "h2"].into_iter().cycle().take(kills() + 1).collect();
     system.unnoticed(stream, &owners);
 }
 

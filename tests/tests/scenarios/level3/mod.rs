@@ -80,15 +80,23 @@ fn either_host_dies((system, stream): (System<'_>, Stream)) {
 }
 
 /// How many hosts die in turn: `EVENKEEL_KILLS=50` for more of them.
-fn kills() -> usize {
+pub fn kills() -> usize {
     std::env::var("EVENKEEL_KILLS").map_or(KILLS, |text| text.parse().expect("EVENKEEL_KILLS is a number"))
 }
 
 #[test]
 fn hosts_die_in_turn_again_and_again() {
+    hosts_die_in_turn(&TestLab::up(2, 1));
+}
+
+#[test]
+fn hosts_with_qemu_10_die_in_turn_again_and_again() {
+    hosts_die_in_turn(&TestLab::up_with_qemu_10(2, 1));
+}
+
+fn hosts_die_in_turn(lab: &TestLab) {
     let kills = kills();
-    let lab = TestLab::up(2, 1);
-    let (system, stream) = System::tiny(&lab);
+    let (system, stream) = System::tiny(lab);
     let (mut asked, mut blackouts) = ("h1".to_owned(), Vec::new());
     for _ in 0..kills {
         let gone_on = system.kill_active(&stream, &asked);
