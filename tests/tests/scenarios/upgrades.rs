@@ -310,3 +310,45 @@ fn a_pool_of_release_0_2_is_upgraded_and_its_last_host_needs_a_lease_until_all_m
     assert_eq!(lose_majority(&lab, &mut hosts, &third, &guests), (vec![Fate::Continues; 3], vec![true; 3]));
     guests.have_missed_nothing(&lab);
 }
+
+/// The active host dies as soon as the other one has the guest's memory. It comes back with the programs that are installed on it.
+fn take_over(lab: &TestLab, hosts: &mut [Machine; 2], dying: usize, guests: &Guests) {
+    let (name, other) = (["h1", "h2"][dying], &hosts[1 - dying]);
+    eventually("a standby with the guest's memory", LIMIT, || {
+        let vm = json(other, "ev vm-show level3")?;
+        let is_ready = vm["active"] == name && !vm["memory"].is_null() && vm["level3"]["state"] == "protected";
+        is_ready.then_some(()).ok_or(vm.to_string())
+    });
+    restart(lab, hosts, dying, guests);
+}
+
+fn restart(lab: &TestLab, hosts: &mut [Machine; 2], dying: usize, guests: &Guests) {
+    let name = ["h1", "h2"][dying];
+    lab.kill(name).unwrap();
+    eventually("records without the dead host", LIMIT, || {
+        let vm = json(&hosts[1 - dying], "ev vm-show level3")?;
+        (vm["active"] != name && vm["memory"].is_null()).then_some(()).ok_or(vm.to_string())
+    });
+    guests.work();
+    lab.start(name).unwrap();
+    hosts[dying].switch_on(lab);
+    hosts.iter().for_each(|host| wait_for_pool(host, "all members", |_| true));
+}
+
+#[test]
+fn a_guest_of_release_0_2_is_taken_over_between_both_releases() {
+    let lab = TestLab::bare(3);
+    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("cae0c16", package));
+    let guests = Guests::start(&lab, &hosts[0], &[3], &[]);
+    hosts[1].install_from_repository("evenkeel");
+    // Until then, the standby's Availability Manager and QEMU's library are the old ones.
+    restart(&lab, &mut hosts, 1, &guests);
+    take_over(&lab, &mut hosts, 0, &guests);
+    take_over(&lab, &mut hosts, 1, &guests);
+    // The guest's QEMU and Availability Manager stay the old ones, below a new `evd`.
+    hosts[0].install_from_repository("evenkeel");
+    third.install_from_repository("evenkeel-quorum");
+    take_over(&lab, &mut hosts, 0, &guests);
+    take_over(&lab, &mut hosts, 1, &guests);
+    guests.have_missed_nothing(&lab);
+}
