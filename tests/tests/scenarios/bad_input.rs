@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use ev_api::pool::{JoinToken, PoolView};
 use ev_lab::{DiskKind, Lab};
-use ev_tests::{BESIDE_LOAD, Pool, Protected, TestLab, eventually};
+use ev_tests::{BESIDE_LOAD, Pool, Protected, System, TestLab, TinyImage, eventually};
+
+use crate::firmware::ask;
+use crate::last_copies::replica;
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// Rubbish for each port.
@@ -142,4 +145,36 @@ fn garbage_in_metadata_costs_a_copy_at_most() {
     lab.kill(&active).expect("dies");
     load.wait_for_more(50, LIMIT);
     protected.assert_nothing_lost(load);
+}
+
+#[test]
+fn a_replica_that_becomes_shorter_under_its_guest_is_copied_anew_at_level_2() {
+    becomes_shorter("2");
+}
+
+#[test]
+fn a_replica_that_becomes_shorter_under_its_guest_is_copied_anew_at_level_3() {
+    becomes_shorter("3");
+}
+
+fn becomes_shorter(level: &str) {
+    let lab = TestLab::up(2, 1);
+    let arguments = TinyImage::find().create_arguments("tiny", "256M", TinyImage::ADDRESS);
+    let system = System::unprotected(&lab, Pool::create(&lab), "tiny", &arguments);
+    let boot_id = system.boot_id();
+    // Before there is a partner, so that no log names these places.
+    ask(&lab, "data", |guest| guest.fill(200, 2, 7).and_then(|()| guest.fill(250, 1, 7)));
+    system.pool.ok("h1", &["vm-protect", "tiny", "--level", level, "--wait"]);
+    let vm = system.pool.wait_in_sync("h1", "tiny", LIMIT);
+    let files = ["h1", "h2"].map(|host| replica(&lab, host, &vm));
+    std::fs::File::options().write(true).open(&files[0]).unwrap().set_len(100 << 20).unwrap();
+
+    ask(&lab, "a read, and a write behind it", |guest| guest.check(250, 1, 7).and_then(|()| guest.fill(255, 1, 7)));
+    ask(&lab, "the data before it", |guest| guest.check(200, 2, 7));
+    eventually("equal replicas", LIMIT, || {
+        let are_equal = Command::new("cmp").arg("--silent").args(&files).status().unwrap().success();
+        are_equal.then_some(()).ok_or_else(|| format!("{:?}", system.pool.vm("h2", "tiny").disks))
+    });
+    system.pool.wait_in_sync("h2", "tiny", LIMIT);
+    assert_eq!(system.boot_id(), boot_id);
 }

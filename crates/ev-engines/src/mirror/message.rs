@@ -318,7 +318,7 @@ pub enum Trouble {
     #[error("this host's replica is incomplete although the pool lists it as good, so the VM can't use it")]
     NotServable,
     #[error(
-        "a block of this host's replica can't be read, and the standby host's replica is older. The guest waits until it continues on the standby host: check the storage of this host"
+        "a block of this host's replica can't be read, and the standby host's replica is older. So the guest continues on the standby host: check the storage of this host"
     )]
     ReadWaits,
 }

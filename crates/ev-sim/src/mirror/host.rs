@@ -382,6 +382,7 @@ fn hash(block: &[Sector]) -> [u8; 32] {
 fn for_replica(input: Input) -> Option<ReplicaInput> {
     match input {
         Input::LocalDone { op, ok } => Some(ReplicaInput::LocalDone { op, ok }),
+        Input::LocalLost => Some(ReplicaInput::LocalLost),
         Input::LocalHashes { op, hashes } => Some(ReplicaInput::LocalHashes { op, hashes }),
         Input::Committed { ok } => Some(ReplicaInput::Committed { ok }),
         Input::SuperblockStored { ok } => Some(ReplicaInput::SuperblockStored { ok }),

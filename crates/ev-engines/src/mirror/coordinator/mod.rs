@@ -78,6 +78,8 @@ pub enum Input {
         op: OpId,
         ok: bool,
     },
+    /// This host's replica has lost data, and nobody knows which: its file has become shorter.
+    LocalLost,
     /// `None`: the blocks could not be read.
     LocalHashes {
         op: OpId,
@@ -169,6 +171,8 @@ pub struct Coordinator {
     logging: BTreeSet<OpId>,
     /// Reads that wait for a replica that can be read.
     reads_held: BTreeSet<OpId>,
+    /// Regions that could not be read while the partner was behind, so that it could not repair them.
+    unrepaired: BTreeSet<u64>,
     settling: Settling,
     copier: Option<Copier>,
     last_copy: Option<CopyProgress>,
@@ -218,6 +222,7 @@ impl Coordinator {
             locks: RangeLocks::default(),
             logging: BTreeSet::new(),
             reads_held: BTreeSet::new(),
+            unrepaired: BTreeSet::new(),
             settling: Settling::default(),
             copier: None,
             last_copy: None,
@@ -249,7 +254,9 @@ impl Coordinator {
             Input::LocalHashes { op, hashes } => self.local_hashes(op, hashes, out),
             Input::Committed { ok: true } => self.local.log.committed(),
             Input::SuperblockStored { ok: true } => self.local.stored(),
-            Input::Committed { ok: false } | Input::SuperblockStored { ok: false } => self.local_failed(out),
+            Input::Committed { ok: false } | Input::SuperblockStored { ok: false } | Input::LocalLost => {
+                self.local_failed(out)
+            }
             Input::LinkUp => self.link_up(out),
             Input::LinkDown => self.link_down(out),
             Input::Received(message) => self.received(message, out),
@@ -330,7 +337,11 @@ impl Coordinator {
 
     /// Hands the replica over to the next engine. Only when [`Coordinator::is_idle`]; operations under way are forgotten.
     #[must_use]
-    pub fn into_local(self) -> LocalReplica {
+    pub fn into_local(mut self) -> LocalReplica {
+        // The copy from the new coordinator compares them. Marked earlier, they would stop a copy from here.
+        for region in self.unrepaired {
+            self.local.log.set_intent(region);
+        }
         self.local
     }
 

@@ -264,6 +264,9 @@ impl Coordinator {
             out.push(Action::Fail { op });
             return;
         }
+        if self.is_ahead() {
+            self.unrepaired.extend(self.local.log.geometry().regions_of(extent));
+        }
         self.ahead_is_stuck(Some(Trouble::ReadWaits), out);
         self.start_read(op, extent, out);
         if self.partner_is_current() && !self.local.failed {

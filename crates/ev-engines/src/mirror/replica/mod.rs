@@ -36,6 +36,8 @@ pub enum ReplicaInput {
         op: OpId,
         ok: bool,
     },
+    /// See [`super::Input::LocalLost`].
+    LocalLost,
     /// `None`: the blocks could not be read.
     LocalHashes {
         op: OpId,
@@ -204,7 +206,9 @@ impl Replica {
             ReplicaInput::LocalHashes { op, hashes } => self.hashed(op, hashes, out),
             ReplicaInput::Committed { ok: true } => self.local.log.committed(),
             ReplicaInput::SuperblockStored { ok: true } => self.local.stored(),
-            ReplicaInput::Committed { ok: false } | ReplicaInput::SuperblockStored { ok: false } => self.fail(out),
+            ReplicaInput::Committed { ok: false }
+            | ReplicaInput::SuperblockStored { ok: false }
+            | ReplicaInput::LocalLost => self.fail(out),
             ReplicaInput::Record { generation } => self.generation = self.generation.max(generation),
             ReplicaInput::ApplyEpoch { session, epoch } => self.apply_epoch(session, epoch),
             ReplicaInput::DiscardEpochs => self.discard_epochs(out),

@@ -362,6 +362,7 @@ impl Thread {
                     self.actions.push(ev_engines::mirror::Action::Fail { op });
                 }
                 Input::LocalDone { .. }
+                | Input::LocalLost
                 | Input::LocalHashes { .. }
                 | Input::Committed { .. }
                 | Input::SuperblockStored { .. }

@@ -12,6 +12,7 @@ use ev_types::time::Instant;
 /// What both engines are told.
 pub enum Told {
     LocalDone { op: OpId, ok: bool },
+    LocalLost,
     LocalHashes { op: OpId, hashes: Option<Vec<BlockHash>> },
     Committed { ok: bool },
     SuperblockStored { ok: bool },
@@ -85,6 +86,7 @@ impl Engine {
 fn for_coordinator(told: Told) -> Input {
     match told {
         Told::LocalDone { op, ok } => Input::LocalDone { op, ok },
+        Told::LocalLost => Input::LocalLost,
         Told::LocalHashes { op, hashes } => Input::LocalHashes { op, hashes },
         Told::Committed { ok } => Input::Committed { ok },
         Told::SuperblockStored { ok } => Input::SuperblockStored { ok },
@@ -100,6 +102,7 @@ fn for_coordinator(told: Told) -> Input {
 fn for_replica(told: Told) -> Option<ReplicaInput> {
     Some(match told {
         Told::LocalDone { op, ok } => ReplicaInput::LocalDone { op, ok },
+        Told::LocalLost => ReplicaInput::LocalLost,
         Told::LocalHashes { op, hashes } => ReplicaInput::LocalHashes { op, hashes },
         Told::Committed { ok } => ReplicaInput::Committed { ok },
         Told::SuperblockStored { ok } => ReplicaInput::SuperblockStored { ok },

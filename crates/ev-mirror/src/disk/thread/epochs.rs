@@ -214,6 +214,7 @@ impl Thread {
             }
             Input::Read { op, .. } | Input::Write { op, .. } => self.actions.push(Action::Fail { op }),
             Input::LocalDone { .. }
+            | Input::LocalLost
             | Input::LocalHashes { .. }
             | Input::Committed { .. }
             | Input::SuperblockStored { .. }

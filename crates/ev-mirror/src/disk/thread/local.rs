@@ -269,6 +269,11 @@ impl Thread {
             local.stage = Stage::Sync;
             return self.submit_local(slot);
         }
+        if !complete && matches!(local.stage, Stage::Read { .. } | Stage::Hash { .. }) {
+            // It is no single bad block: the next write behind it would turn all that is lost into zeroes.
+            tracing::error!(disk = %self.spec.disk, stage = ?local.stage, "the file of this host's replica has become shorter");
+            self.tell(Told::LocalLost);
+        }
         self.local_ended(slot, complete)
     }
 

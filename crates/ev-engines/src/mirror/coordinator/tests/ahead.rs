@@ -236,6 +236,16 @@ fn a_failed_replica_holds_the_guest_without_an_error() {
 }
 
 #[test]
+fn a_block_that_could_not_be_read_is_compared_when_this_replica_returns() {
+    let mut bench = ahead();
+    bench.step(Input::Read { op: GUEST, extent: WRITE.extent });
+    bench.step(Input::LocalDone { op: GUEST, ok: false });
+    assert!(bench.coordinator.local().log().is_empty(), "a copy from here must not need it");
+    let local = bench.coordinator.into_local();
+    assert!(local.log().geometry().regions_of(WRITE.extent).all(|region| local.log().intent().contains(region)));
+}
+
+#[test]
 fn a_block_that_cannot_be_read_here_is_not_read_from_the_partner() {
     let mut bench = ahead();
     bench.step(Input::Read { op: GUEST, extent: WRITE.extent });
