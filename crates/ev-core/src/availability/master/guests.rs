@@ -154,7 +154,7 @@ impl Guests {
         match (vm.desired, &ended.cause) {
             // A QEMU that died is survived like a host that died; it is no failure of the guest to start.
             (_, EndCause::Crashed(_) | EndCause::OutOfMemory | EndCause::LeaseLost) if standby.is_some() => {
-                standby.map(|host| AuthorityChange::Continue { host })
+                standby.filter(|host| view.is_heard(*host)).map(|host| AuthorityChange::Continue { host })
             }
             (Desired::Shutdown | Desired::ForceOff, _) | (Desired::Running, EndCause::GuestShutdown) => {
                 Some(AuthorityChange::Ended { clean })

@@ -31,7 +31,7 @@ pub trait Placement {
 
     fn takeover(&self, vm: &Vm, dead: HostId) -> Takeover {
         if let Some(host) = self.can_go_on(vm) {
-            return Takeover::Continue(host);
+            return if self.is_heard(host) { Takeover::Continue(host) } else { Takeover::Wait };
         }
         let may_restart = vm.level != Level::Unprotected && self.state().wants_takeover(vm);
         let mut others = vm.hosts.iter().copied().filter(|host| may_restart && *host != dead);
@@ -79,7 +79,8 @@ pub trait Placement {
         holds_all(host) && !(has_failed(host) && vm.hosts.iter().any(is_better))
     }
 
-    /// The host that can go on from the guest's memory now.
+    /// The host that can go on from the guest's memory. It gets the guest only once it [is heard](Self::is_heard), because a pool
+    /// master that has just started counts each host as alive.
     fn can_go_on(&self, vm: &Vm) -> Option<HostId> {
         vm.authority.memory.filter(|host| self.state().wants_takeover(vm) && self.is_alive(*host))
     }

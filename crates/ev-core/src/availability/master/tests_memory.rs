@@ -123,6 +123,16 @@ fn a_guest_that_goes_on_waits_for_no_start_order() {
 }
 
 #[test]
+fn a_master_that_has_just_started_gives_no_guest_to_a_host_that_it_has_not_heard() {
+    let mut bench = Bench::new(memory_held());
+    bench.master = Master::new(H1);
+    bench.master.elected(crate::time::Instant(0));
+    bench.beating = vec![H1];
+    bench.reporting = vec![crashed(&bench)];
+    assert_eq!(bench.pass(9_000), [(1, AuthorityChange::Start { host: H1, clean: false })]);
+}
+
+#[test]
 fn the_holder_of_the_memory_must_be_alive() {
     let state = memory_held();
     let mut bench = Bench::new(state);
