@@ -19,6 +19,7 @@ use ev_vm::{Accelerator, Qemu, ram};
 
 use crate::config::{Config, ConfigError};
 use crate::host::facts::Machine;
+use crate::host::trial::{recorded, self_tests};
 use crate::host::uids::Users;
 use crate::host::{firewall, guest_support};
 use crate::uplinks::manager;
@@ -67,7 +68,7 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     findings.extend([vlans(trial::vlans().await), detours(trial::tunnels().await)]);
     findings.extend([bridged_frames(firewall::find()), uplink_managers(config)]);
     findings.extend([io_uring(guest_support::io_uring_trouble()), control_groups()]);
-    findings.push(real_time(&ev_priority::real_time::try_out()));
+    findings.push(real_time(&heartbeats_priority(config)));
     findings.push(swap(&read("/proc/swaps"), may_swap_daemon(config)));
     findings.extend([clock(), ports(config), room(&config.state_dir), console(ev_console::is_included())]);
     findings
@@ -118,17 +119,43 @@ fn real_time(trial: &std::io::Result<()>) -> Finding {
         Ok(()) => finding("real-time", CheckResult::Ok, "heartbeats can have real-time priority", None),
         Err(why) => {
             let text = format!(
-                "heartbeats can't have real-time priority, so Level 3 notices this host's death after 275 ms instead of 100: {why}"
+                "heartbeats can't have real-time priority, so Level 3 notices this host's death after 275 ms instead of 100: {why}. \
+                 Start evd as root, by its systemd unit"
             );
             finding("real-time", CheckResult::Warning, text, None)
         }
     }
 }
 
+fn running_daemon(config: &Config) -> Option<u32> {
+    ev_sockets::peer(&UnixStream::connect(config.local_socket()).ok()?).ok()
+}
+
+/// That of the running evd, which may have fewer rights than this process. It has no heartbeats before it is in a pool.
+fn heartbeats_priority(config: &Config) -> std::io::Result<()> {
+    let threads = running_daemon(config).and_then(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok());
+    let mut states = threads
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+    match states.find_map(|stat| heartbeats_are_real_time(&stat)) {
+        Some(true) => Ok(()),
+        Some(false) => Err(std::io::Error::other("the running evd has no right to it")),
+        None => ev_priority::real_time::try_out(),
+    }
+}
+
+/// `stat` is a thread's file of that name in `/proc`. `None`: it is another thread.
+fn heartbeats_are_real_time(stat: &str) -> Option<bool> {
+    const PRIORITY_AFTER_NAME: usize = 15;
+    let priority: i32 = stat.split_once(" (heartbeats) ")?.1.split(' ').nth(PRIORITY_AFTER_NAME)?.parse().ok()?;
+    Some(priority < 0)
+}
+
 /// Whether Linux may swap the running evd. Before its first start: whether its unit could not forbid that.
 fn may_swap_daemon(config: &Config) -> bool {
-    let daemon = UnixStream::connect(config.local_socket()).ok().and_then(|socket| ev_sockets::peer(&socket).ok());
-    match daemon {
+    match running_daemon(config) {
         Some(daemon) => control_group::may_be_swapped(daemon),
         None => control_group::of_host().and_then(|group| control_group::check(&group)).is_err(),
     }
@@ -171,7 +198,7 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
                 finding("level-3", CheckResult::Warning, text, library.is_none().then_some(INSTALL_LIBRARY))
             }
         });
-        findings.extend(tried.ok().map(pauses));
+        findings.extend(tried.ok().map(|tested| pauses(recorded(tested, &self_tests(config)))));
     }
     findings
 }
@@ -317,6 +344,13 @@ fn room(state: &Path) -> Finding {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_priority_of_heartbeats_is_read_from_their_thread() {
+        let stat = |name, priority| format!("9 ({name}) S 1 7 7 0 -1 4194368 2 0 0 0 4 3 0 0 {priority} -15 14 0 6 9");
+        let seen = [stat("heartbeats", -2), stat("heartbeats", 5), stat("log", 20)];
+        assert_eq!(seen.map(|stat| heartbeats_are_real_time(&stat)), [Some(true), Some(false), None]);
+    }
 
     #[test]
     fn setup_is_offered_only_if_the_package_is_installed() {

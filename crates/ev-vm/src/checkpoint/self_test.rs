@@ -4,7 +4,7 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use ev_ram::prepare::LIBRARY_NAME;
@@ -33,6 +33,8 @@ pub enum SelfTestError {
     RunState { found: RunState, wanted: RunState },
     #[error("a direct call has saved other bytes of a trial guest than QMP")]
     Differs,
+    #[error("QEMU has passed its self-test, but that can't be recorded in the folder {}: {source}. Remove it", folder.display())]
+    Record { folder: PathBuf, source: io::Error },
 }
 
 /// One file of QEMU's program, with one file of the preloaded library and one accelerator.
@@ -55,9 +57,9 @@ impl Build {
     ///
     /// # Errors
     /// The folder can't be made or written.
-    pub fn note_passed(&self, folder: &Path) -> io::Result<()> {
-        std::fs::create_dir_all(folder)?;
-        std::fs::write(folder.join(&self.0), [])
+    pub fn note_passed(&self, folder: &Path) -> Result<(), SelfTestError> {
+        let written = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(folder.join(&self.0), []));
+        written.map_err(|source| SelfTestError::Record { folder: folder.to_owned(), source })
     }
 
     /// Whether `folder` has that record.

@@ -1,10 +1,11 @@
 //! What a trial guest shows about Level 3 on this host: whether memory can be followed, and whether QEMU can be paused by direct calls.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use ev_core::pool::MemoryTracking;
-use ev_vm::checkpoint::SelfTestError;
+use ev_vm::checkpoint::{Build, SelfTestError};
 use ev_vm::{Accelerator, Qemu, QemuUser, ram};
 
 use crate::config::Config;
@@ -26,19 +27,39 @@ struct Trial {
     tracking: MemoryTracking,
     /// `None`: another trial would show the same.
     again_at: Option<Instant>,
+    /// Its record is in [`self_tests`], unless somebody has removed it.
+    passed: Option<Build>,
 }
 
 impl Trial {
     fn holds(&self, subject: &Subject, now: Instant) -> bool {
         self.subject == *subject && self.again_at.is_none_or(|at| now < at)
     }
+
+    fn is_recorded(&self, folder: &Path) -> bool {
+        self.passed.as_ref().is_none_or(|build| build.has_passed(folder))
+    }
 }
 
 /// What was tried.
 #[derive(PartialEq, Eq)]
 struct Subject {
-    qemu_changed: Option<SystemTime>,
-    library: Option<PathBuf>,
+    qemu: Option<Installed>,
+    library: Option<Installed>,
+}
+
+/// A package that is installed again has the same paths and times, but other files.
+#[derive(PartialEq, Eq)]
+struct Installed {
+    inode: u64,
+    changed: SystemTime,
+}
+
+impl Installed {
+    fn at(path: &Path) -> Option<Self> {
+        let file = path.metadata().ok()?;
+        Some(Self { inode: file.ino(), changed: file.modified().ok()? })
+    }
 }
 
 impl Trials {
@@ -50,22 +71,29 @@ impl Trials {
         accelerator: &Accelerator,
         user: &QemuUser,
     ) -> MemoryTracking {
-        let qemu_changed = qemu.program.metadata().and_then(|file| file.modified()).ok();
-        let subject = Subject { qemu_changed, library: ram::find_library() };
+        let (library, records) = (ram::find_library(), self_tests(config));
+        let subject =
+            Subject { qemu: Installed::at(&qemu.program), library: library.as_deref().and_then(Installed::at) };
         let mut last = self.0.lock().await;
-        if let Some(trial) = last.as_ref().filter(|trial| trial.holds(&subject, Instant::now())) {
+        if let Some(trial) =
+            last.as_ref().filter(|trial| trial.holds(&subject, Instant::now()) && trial.is_recorded(&records))
+        {
             return trial.tracking.clone();
         }
         let folder = config.run_dir.join("trial");
-        let tried = ram::try_checkpoints(qemu, accelerator, user, &folder, subject.library.as_deref()).await;
-        let is_first = last.as_ref().is_none_or(|trial| trial.subject != subject);
-        let (tracking, is_final) = match tried.map(|passed| Ok(passed?.note_passed(&self_tests(config))?)) {
-            Ok(Ok(())) => (MemoryTracking::Works, true),
-            Ok(Err::<(), SelfTestError>(why)) => {
+        let tried = ram::try_checkpoints(qemu, accelerator, user, &folder, library.as_deref()).await;
+        let is_first = last.as_ref().is_none_or(|trial| trial.subject != subject || trial.passed.is_some());
+        let mut passed = None;
+        let (tracking, is_final) = match tried.map(|tested| recorded(tested, &records)) {
+            Ok(Ok(build)) => {
+                passed = Some(build);
+                (MemoryTracking::Works, true)
+            }
+            Ok(Err(why)) => {
                 if is_first {
                     tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
                 }
-                forget_passes_after(&why, &self_tests(config));
+                forget_passes_after(&why, &records);
                 (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
             }
             Err(why) => (MemoryTracking::Fails(why.to_string()), false),
@@ -76,8 +104,13 @@ impl Trials {
             tracing::warn!(%why, "guests cannot be protected at level 3 on this host");
         }
         let again_at = (!is_final).then(|| Instant::now() + AGAIN_AFTER);
-        last.insert(Trial { subject, tracking, again_at }).tracking.clone()
+        last.insert(Trial { subject, tracking, again_at, passed }).tracking.clone()
     }
+}
+
+/// A self-test that has passed is of use only with its record.
+pub fn recorded(tested: Result<Build, SelfTestError>, folder: &Path) -> Result<Build, SelfTestError> {
+    tested.and_then(|build| build.note_passed(folder).map(|()| build))
 }
 
 /// An earlier `evd` may have seen the same build pass. A trial that could not be finished says nothing against that.
@@ -107,18 +140,16 @@ mod tests {
 
     #[test]
     fn a_failed_trial_holds_for_a_while_and_a_good_one_as_long_as_nothing_else_is_installed() {
-        let subject =
-            |qemu_changed, library: Option<&str>| Subject { qemu_changed, library: library.map(PathBuf::from) };
-        let tried = || subject(Some(SystemTime::UNIX_EPOCH), Some("/here/lib.so"));
+        let installed = |inode| Some(Installed { inode, changed: SystemTime::UNIX_EPOCH });
+        let tried = || Subject { qemu: installed(1), library: installed(2) };
         let (now, later) = (Instant::now(), Instant::now() + AGAIN_AFTER);
         let busy = MemoryTracking::Fails("a busy host".to_owned());
-        let failed = Trial { subject: tried(), tracking: busy, again_at: Some(later) };
+        let failed = Trial { subject: tried(), tracking: busy, again_at: Some(later), passed: None };
         assert!(failed.holds(&tried(), now) && !failed.holds(&tried(), later));
-        let good = Trial { subject: tried(), tracking: MemoryTracking::Works, again_at: None };
+        let good = Trial { subject: tried(), tracking: MemoryTracking::Works, again_at: None, passed: None };
         assert!(good.holds(&tried(), later));
-        assert!(!good.holds(&subject(Some(SystemTime::now()), Some("/here/lib.so")), now));
-        for library in [Some("/there/lib.so"), None] {
-            assert!(!good.holds(&subject(Some(SystemTime::UNIX_EPOCH), library), now));
+        for (qemu, library) in [(installed(3), installed(2)), (installed(1), installed(3)), (installed(1), None)] {
+            assert!(!good.holds(&Subject { qemu, library }, now));
         }
     }
 }
