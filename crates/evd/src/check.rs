@@ -13,13 +13,13 @@ use ev_core::troubles::{Firewall, ManagedUplink};
 use ev_image::room::Room;
 use ev_net::{LinksError, trial};
 use ev_vm::accelerator::WhyNotKvm;
-use ev_vm::checkpoint::{Build, SelfTestError};
+use ev_vm::checkpoint::SelfTestError;
 use ev_vm::control_group;
 use ev_vm::{Accelerator, Qemu, ram};
 
 use crate::config::{Config, ConfigError};
 use crate::host::facts::Machine;
-use crate::host::trial::{recorded, self_tests};
+use crate::host::trial::self_tests;
 use crate::host::uids::Users;
 use crate::host::{firewall, guest_support};
 use crate::uplinks::manager;
@@ -198,14 +198,20 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
                 finding("level-3", CheckResult::Warning, text, library.is_none().then_some(INSTALL_LIBRARY))
             }
         });
-        findings.extend(tried.ok().map(|tested| pauses(recorded(tested, &self_tests(config)))));
+        findings.extend(tried.ok().map(|tested| pauses(tested.and_then(|_| can_keep_records(config)))));
     }
     findings
 }
 
-fn pauses(self_test: Result<Build, SelfTestError>) -> Finding {
+/// Only evd records a self-test: a pass here must not overrule a failure there.
+fn can_keep_records(config: &Config) -> Result<(), SelfTestError> {
+    let folder = self_tests(config);
+    fs::create_dir_all(&folder).map_err(|source| SelfTestError::Record { folder, source })
+}
+
+fn pauses(self_test: Result<(), SelfTestError>) -> Finding {
     match self_test {
-        Ok(_) => {
+        Ok(()) => {
             finding("pauses", CheckResult::Ok, "QEMU has passed the self-test for the short pauses of Level 3", None)
         }
         Err(why) => {

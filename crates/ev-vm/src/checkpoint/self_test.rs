@@ -33,7 +33,7 @@ pub enum SelfTestError {
     RunState { found: RunState, wanted: RunState },
     #[error("a direct call has saved other bytes of a trial guest than QMP")]
     Differs,
-    #[error("QEMU has passed its self-test, but that can't be recorded in the folder {}: {source}. Remove it", folder.display())]
+    #[error("QEMU has passed its self-test, but that can't be recorded in the folder {}: {source}. If that is a file, remove it", folder.display())]
     Record { folder: PathBuf, source: io::Error },
 }
 

@@ -84,20 +84,21 @@ impl Trials {
         let tried = ram::try_checkpoints(qemu, accelerator, user, &folder, library.as_deref()).await;
         let is_first = last.as_ref().is_none_or(|trial| trial.subject != subject || trial.passed.is_some());
         let mut passed = None;
-        let (tracking, is_final) = match tried.map(|tested| recorded(tested, &records)) {
-            Ok(Ok(build)) => {
-                passed = Some(build);
-                (MemoryTracking::Works, true)
-            }
-            Ok(Err(why)) => {
-                if is_first {
-                    tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
+        let (tracking, is_final) =
+            match tried.map(|tested| tested.and_then(|build| build.note_passed(&records).map(|()| build))) {
+                Ok(Ok(build)) => {
+                    passed = Some(build);
+                    (MemoryTracking::Works, true)
                 }
-                forget_passes_after(&why, &records);
-                (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
-            }
-            Err(why) => (MemoryTracking::Fails(why.to_string()), false),
-        };
+                Ok(Err(why)) => {
+                    if is_first {
+                        tracing::warn!(%why, "guests at Level 3 have longer pauses on this host");
+                    }
+                    forget_passes_after(&why, &records);
+                    (MemoryTracking::Works, matches!(why, SelfTestError::Unknown | SelfTestError::Differs))
+                }
+                Err(why) => (MemoryTracking::Fails(why.to_string()), false),
+            };
         if let MemoryTracking::Fails(why) = &tracking
             && last.as_ref().is_none_or(|trial| trial.tracking != tracking)
         {
@@ -106,11 +107,6 @@ impl Trials {
         let again_at = (!is_final).then(|| Instant::now() + AGAIN_AFTER);
         last.insert(Trial { subject, tracking, again_at, passed }).tracking.clone()
     }
-}
-
-/// A self-test that has passed is of use only with its record.
-pub fn recorded(tested: Result<Build, SelfTestError>, folder: &Path) -> Result<Build, SelfTestError> {
-    tested.and_then(|build| build.note_passed(folder).map(|()| build))
 }
 
 /// An earlier `evd` may have seen the same build pass. A trial that could not be finished says nothing against that.
