@@ -124,6 +124,18 @@ impl<'a> Pool<'a> {
         });
     }
 
+    /// The name of the pool master, once there is one.
+    ///
+    /// # Panics
+    /// If there is none in time.
+    #[must_use]
+    pub fn master(&self, asked: &str) -> String {
+        eventually("a pool master", START_LIMIT, || {
+            let pool: PoolView = self.try_json(asked, &["pool-show"]).map_err(|failure| failure.to_string())?;
+            pool.master.ok_or_else(|| "there is none".to_owned())
+        })
+    }
+
     /// Runs `ev` on a machine; what it printed.
     pub fn ev<S: AsRef<str>>(&self, host: &str, arguments: &[S]) -> Result<String, EvFailure> {
         self.ev_with(host, "", arguments)

@@ -61,8 +61,18 @@ struct Endpoint {
     version_logged: Arc<AtomicBool>,
 }
 
+/// Whether the VM can only run on this host once the request is granted.
+fn drops_partner(request: &PeerRequest) -> bool {
+    use AuthorityChange::{ReplicaLost, StandbyLost};
+    matches!(request, PeerRequest::Propose { change: ReplicaLost { .. } | StandbyLost { .. }, .. })
+}
+
 impl Member for Endpoint {
     async fn ask(&self, request: &PeerRequest, timeout: Duration) -> Option<PeerResponse> {
+        // A host that sends but receives nothing would drop its partner, and then lose its own lease. Any answer proves that it receives.
+        if drops_partner(request) {
+            self.client.call(self.address, Some(self.member), PeerRequest::Standing, timeout).await.ok()?;
+        }
         match self.client.call(self.address, Some(self.member), request.clone(), timeout).await {
             Ok(PeerResponse::Failed(text)) => {
                 tracing::debug!(member = %self.member, text, "a member could not answer");

@@ -86,6 +86,28 @@ fn a_link_that_is_cut_one_way_is_not_noticed() {
 }
 
 #[test]
+fn an_active_host_that_sends_but_receives_nothing_leaves_the_guest_to_the_pool_master() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    let master = system.pool.master("h1");
+    if system.protected(&master).active_host() == master {
+        system.pool.ok(&master, &["vm-switch", system.vm, "--wait"]);
+    }
+    let boot_id = system.boot_id();
+    let gone_on = system.goes_on_elsewhere_after(&stream, &master, |active| {
+        for sender in ["q1", master.as_str()] {
+            lab.cut(sender, active, None, Direction::FirstToSecond).expect("cuts");
+        }
+    });
+    println!("no answer for {:?}", gone_on.blackout);
+    lab.heal().expect("heals");
+    system.protected(&master);
+    system.goes_on(&stream);
+    assert_eq!(system.boot_id(), boot_id);
+    stream.stop();
+}
+
+#[test]
 fn a_link_that_begins_to_lose_packets_is_left_within_a_second() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);
