@@ -13,7 +13,7 @@ use ev_core::troubles::{Firewall, ManagedUplink};
 use ev_image::room::Room;
 use ev_net::{LinksError, trial};
 use ev_vm::accelerator::WhyNotKvm;
-use ev_vm::checkpoint::SelfTestError;
+use ev_vm::checkpoint::{Build, SelfTestError};
 use ev_vm::control_group;
 use ev_vm::{Accelerator, Qemu, ram};
 
@@ -131,15 +131,20 @@ fn running_daemon(config: &Config) -> Option<u32> {
     ev_sockets::peer(&UnixStream::connect(config.local_socket()).ok()?).ok()
 }
 
-/// That of the running evd, which may have fewer rights than this process. It has no heartbeats before it is in a pool.
-fn heartbeats_priority(config: &Config) -> std::io::Result<()> {
+/// `None`: no evd runs, or it is in no pool yet.
+fn running_heartbeats_are_real_time(config: &Config) -> Option<bool> {
     let threads = running_daemon(config).and_then(|pid| fs::read_dir(format!("/proc/{pid}/task")).ok());
     let mut states = threads
         .into_iter()
         .flatten()
         .flatten()
         .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
-    match states.find_map(|stat| heartbeats_are_real_time(&stat)) {
+    states.find_map(|stat| heartbeats_are_real_time(&stat))
+}
+
+/// That of the running evd, which may have fewer rights than this process.
+fn heartbeats_priority(config: &Config) -> std::io::Result<()> {
+    match running_heartbeats_are_real_time(config) {
         Some(true) => Ok(()),
         Some(false) => Err(std::io::Error::other("the running evd has no right to it")),
         None => ev_priority::real_time::try_out(),
@@ -198,15 +203,18 @@ async fn guests(config: &Config, linux_is_new: bool) -> Vec<Finding> {
                 finding("level-3", CheckResult::Warning, text, library.is_none().then_some(INSTALL_LIBRARY))
             }
         });
-        findings.extend(tried.ok().map(|tested| pauses(tested.and_then(|_| can_keep_records(config)))));
+        findings.extend(tried.ok().map(|tested| pauses(tested.and_then(|build| is_recorded(&build, config)))));
     }
     findings
 }
 
 /// Only evd records a self-test: a pass here must not overrule a failure there.
-fn can_keep_records(config: &Config) -> Result<(), SelfTestError> {
+fn is_recorded(build: &Build, config: &Config) -> Result<(), SelfTestError> {
     let folder = self_tests(config);
-    fs::create_dir_all(&folder).map_err(|source| SelfTestError::Record { folder, source })
+    // evd makes its own trial when it enters a pool.
+    let is_missing = running_heartbeats_are_real_time(config).is_some() && !build.has_passed(&folder);
+    fs::create_dir_all(&folder).map_err(|source| SelfTestError::Record { folder, source })?;
+    if is_missing { Err(SelfTestError::NotRecorded) } else { Ok(()) }
 }
 
 fn pauses(self_test: Result<(), SelfTestError>) -> Finding {

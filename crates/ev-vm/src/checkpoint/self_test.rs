@@ -35,6 +35,10 @@ pub enum SelfTestError {
     Differs,
     #[error("QEMU has passed its self-test, but that can't be recorded in the folder {}: {source}. If that is a file, remove it", folder.display())]
     Record { folder: PathBuf, source: io::Error },
+    #[error(
+        "QEMU has passed this self-test, but not yet that of the running evd. If that lasts for two minutes, read evd's log"
+    )]
+    NotRecorded,
 }
 
 /// One file of QEMU's program, with one file of the preloaded library and one accelerator.

@@ -10,6 +10,7 @@ mod programs;
 pub mod proof;
 mod queue;
 mod reboot;
+mod self_test;
 mod slow;
 pub mod steps;
 mod switch;
