@@ -9,6 +9,8 @@ use std::time::Duration;
 const PAGES_MIN: u32 = 4_000;
 /// After a longer epoch has had more pages, this many usual ones come before the next trial.
 const EPOCHS_BETWEEN_TRIALS: u8 = 30;
+/// The first epoch of a session lasts as long as the copy of the memory, but has only the pages that this copy has left.
+const EPOCHS_BEFORE_FIRST_TRIAL: u8 = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Stretch {
@@ -22,7 +24,13 @@ pub(super) struct Stretch {
 
 impl Stretch {
     pub(super) fn new(usual: Duration, max: Duration) -> Self {
-        Self { usual, max: max.max(usual), length: usual, usual_pages: 0, epochs_until_trial: 0 }
+        Self {
+            usual,
+            max: max.max(usual),
+            length: usual,
+            usual_pages: 0,
+            epochs_until_trial: EPOCHS_BEFORE_FIRST_TRIAL,
+        }
     }
 
     pub(super) fn length(&self) -> Duration {
@@ -77,10 +85,17 @@ mod tests {
     }
 
     #[test]
+    fn the_few_pages_of_a_sessions_first_epoch_do_not_keep_later_ones_short() {
+        let mut stretch = stretch();
+        stretch.ended(Duration::from_secs(3), 4_211);
+        assert_eq!(lengths(&mut stretch, 4, |_| 24_696), [1, 2, 4, 4]);
+    }
+
+    #[test]
     fn a_guest_that_writes_ever_more_pages_seldom_has_a_longer_epoch() {
         let lengths = lengths(&mut stretch(), 63, |seconds| seconds * 20_000);
         let longer: Vec<_> = (0..).zip(lengths).filter(|(_, seconds)| *seconds > 1).collect();
-        assert_eq!(longer, [(1, 2), (32, 2)]);
+        assert_eq!(longer, [(2, 2), (33, 2)]);
     }
 
     #[test]
