@@ -110,6 +110,19 @@ impl Lab {
         Ok(process::signal(&self.cgroup(self.running(name)?), program, Signal::KILL))
     }
 
+    /// Stops the processes of one program on a machine while `meanwhile` runs. `None`: there is no such process.
+    pub fn with_frozen_program<T>(
+        &self,
+        name: &str,
+        program: &str,
+        meanwhile: impl FnOnce() -> T,
+    ) -> Result<Option<T>, LabError> {
+        let cgroup = self.cgroup(self.running(name)?);
+        let outcome = (process::signal(&cgroup, program, Signal::STOP) > 0).then(meanwhile);
+        process::signal(&cgroup, program, Signal::CONT);
+        Ok(outcome)
+    }
+
     fn with_disk(&self, name: &str, disk: DiskKind) -> Result<&Node, LabError> {
         let node = self.running(name)?;
         if node.disks().contains(&disk) { Ok(node) } else { Err(LabError::NotAHost { name: node.name.clone() }) }

@@ -154,7 +154,7 @@ impl World {
         let (mut commands, master) = (Vec::new(), &mut self.nodes[index].master);
         for vm in master.doubted(now, &self.state).into_iter().filter(|_| self.is_quick) {
             // Whether it is true or not, no harm may come of it.
-            master.standby_heard_quick(vm, now.before(Duration::from_millis(self.rng.within(0..300))));
+            master.standby_heard_quick(vm, now.before(Duration::from_millis(self.rng.within(0..600))));
         }
         master.tick(now, self.now_ms, &self.state, &mut commands);
         let active = self.state.vms[&VM].authority.active;

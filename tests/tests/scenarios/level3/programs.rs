@@ -81,6 +81,29 @@ fn killed_daemons_of_both_hosts_are_not_noticed() {
 }
 
 #[test]
+fn a_hanging_evd_of_the_pool_master_causes_no_takeover_of_its_guest() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream) = System::tiny(&lab);
+    let master = system.pool.master("h1");
+    if system.protected(&master).active_host() != master {
+        system.pool.ok(&master, &["vm-switch", system.vm, "--wait"]);
+    }
+    let (before, standby) = (system.protected_on(&master), system.other_than(&master));
+    assert_eq!(system.pool.master(&standby), master);
+    let meanwhile = lab.with_frozen_program(&master, "evd", || {
+        eventually("another pool master", Duration::from_secs(60), || {
+            Some(system.pool.master(&standby)).filter(|new| *new == standby).ok_or("there is none".to_owned())
+        });
+        system.goes_on(&stream);
+        system.wait(&standby, "a report of the guest", |view| view.level3.is_some())
+    });
+    let meanwhile = meanwhile.expect("on").expect("evd runs");
+    assert_eq!((meanwhile.active_host(), meanwhile.generation), (master.clone(), before.generation));
+    assert_eq!(system.kill_active(&stream, &standby).from, master);
+    stream.stop();
+}
+
+#[test]
 fn a_write_that_no_checkpoint_finds_raises_an_alert_and_the_standby_gets_the_memory_again() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = System::tiny(&lab);

@@ -172,7 +172,8 @@ impl View<'_> {
         if self.is_missed(vm) && self.can_go_on(vm).is_some() {
             return true;
         }
-        if self.is_alive(active) {
+        // If the standby hears the guest's AM, only the host's daemon is silent. That AM may still look for this master.
+        if self.is_alive(active) || silence(self.heard_by_standby(vm)) < self.detection() {
             // To a master before this one it may have reported.
             silence(last_report.max(self.hosts.leader_since)) >= STUCK_AM
         } else {

@@ -203,17 +203,28 @@ pub fn quick_partners(state: &PoolState, host: HostId) -> BTreeSet<HostId> {
 }
 
 impl View<'_> {
+    /// The guest's active host, if the guest could continue on this one.
+    fn active_elsewhere(self, vm: &Vm) -> Option<HostId> {
+        let me = self.hosts.me();
+        vm.authority.active.filter(|active| *active != me && vm.authority.memory == Some(me))
+    }
+
     /// The guest's active host and its last heartbeat, if `watch` misses that host, and the guest could continue on this one.
     fn doubted_by(self, watch: &Watch, vm: &Vm) -> Option<(HostId, Instant)> {
-        let me = self.hosts.me();
-        let active = vm.authority.active.filter(|active| *active != me && vm.authority.memory == Some(me))?;
+        let active = self.active_elsewhere(vm)?;
         let heard = self.steady.heard(active)?;
         (has_usual_times(self.state) && watch.misses(self.now, active, heard)).then_some((active, heard))
     }
 
     /// Whether the guest could continue on this host, and its active host has fallen silent.
     pub(super) fn is_doubted(self, vm: &Vm) -> bool {
-        [&self.steady.ordinary, &self.steady.quick].iter().any(|watch| self.doubted_by(watch, vm).is_some())
+        self.active_elsewhere(vm).is_some_and(|active| !self.is_alive(active))
+            || [&self.steady.ordinary, &self.steady.quick].iter().any(|watch| self.doubted_by(watch, vm).is_some())
+    }
+
+    /// When the guest's standby last heard the active Availability Manager. `None`: this host does not know.
+    pub(super) fn heard_by_standby(self, vm: &Vm) -> Option<Instant> {
+        self.active_elsewhere(vm).and(self.steady.notes.get(&vm.id)).map(|note| note.at)
     }
 
     fn missed(self, vm: &Vm) -> Option<Missed> {

@@ -74,6 +74,35 @@ fn a_daemon_that_ends_alone_causes_no_takeover_although_reports_are_rare() {
     assert_eq!(bench.master.doubted(at(bench.now_ms), &bench.state), [vm_id(1)]);
 }
 
+/// Only the standby hears the guest's Availability Manager. Returns when the guest was taken over, if it was.
+fn without_daemon_and_reports(bench: &mut Bench, time_ms: u64) -> Option<u64> {
+    bench.host_1_dies();
+    (50..=time_ms).step_by(50).find(|_| {
+        for vm in bench.master.doubted(at(bench.now_ms + 50), &bench.state) {
+            bench.master.standby_heard(vm, at(bench.now_ms));
+        }
+        !bench.pass(50).is_empty()
+    })
+}
+
+#[test]
+fn a_guest_that_its_standby_hears_stays_while_it_looks_for_the_new_pool_master() {
+    for (gap_ms, detection_ms) in [(100, 400), (200, 400), (100, 1_000)] {
+        let mut bench = steady();
+        gap(&mut bench, gap_ms);
+        assert_eq!(bench.pass(100), []);
+        bench.state.settings.detection_ms = detection_ms;
+        bench.master.elected(at(bench.now_ms));
+        assert_eq!(without_daemon_and_reports(&mut bench, 5_000), None, "{gap_ms} and {detection_ms} ms");
+        assert_eq!(bench.pass(detection_ms), [(1, CONTINUE)], "the rest of the host has died");
+    }
+}
+
+#[test]
+fn a_guest_that_its_standby_hears_is_taken_over_if_it_never_reports() {
+    assert_eq!(without_daemon_and_reports(&mut steady(), 60_000), Some(15_000));
+}
+
 #[test]
 fn without_a_recent_note_of_the_standby_the_detection_time_holds() {
     for note_ms in [None, Some(0)] {
