@@ -60,6 +60,7 @@ pub struct Level3View {
     pub epoch_us: u64,
     pub bytes_per_s: u64,
     pub latency_median_us: u64,
+    pub short_pauses: Option<bool>,
 }
 
 impl SystemView {
@@ -395,6 +396,13 @@ impl<'a> System<'a> {
         let vm =
             self.pool.wait_vm(asked, self.vm, "QEMU to name its accelerator", LIMIT, |vm| vm.accelerator.is_some());
         assert_eq!(vm.accelerator.as_deref(), Some(accelerator), "for KVM, run `cargo xtask test --kvm`");
+    }
+
+    /// # Panics
+    /// If the guest is paused by QMP. Its takeover would then show nothing about direct calls.
+    #[track_caller]
+    pub fn assert_has_short_pauses(&self, asked: &str) {
+        assert_eq!(self.protected(asked).level3.and_then(|level3| level3.short_pauses), Some(true));
     }
 
     /// The host that is not this one, of two.

@@ -335,6 +335,10 @@ pub struct Level3View {
     /// For how long the guest stood still when it went on on its active host from its memory; `None`: it was started there.
     #[serde(default)]
     pub blackout_us: Option<u64>,
+    /// Whether the guest has the short pauses, for which its QEMU must pass a self-test. Missing while the guest has no standby, and
+    /// with a host of an older release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_pauses: Option<bool>,
 }
 
 impl Level3View {
@@ -342,7 +346,8 @@ impl Level3View {
     #[must_use]
     pub fn without_figures(&self) -> Self {
         let nothing = Self::from(Level3Report::new(ev_core::report::Level3State::default()));
-        Self { state: self.state.clone(), last_end: self.last_end.clone(), blackout_us: self.blackout_us, ..nothing }
+        let Self { blackout_us, short_pauses, .. } = *self;
+        Self { state: self.state.clone(), last_end: self.last_end.clone(), blackout_us, short_pauses, ..nothing }
     }
 }
 
@@ -370,6 +375,7 @@ impl From<Level3Report> for Level3View {
             lag_median_us: report.lag_median_us,
             last_end: report.last_end,
             blackout_us: report.blackout_us,
+            short_pauses: report.short_pauses,
         }
     }
 }

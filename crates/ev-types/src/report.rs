@@ -295,6 +295,9 @@ pub struct Level3Report {
     pub not_loaded: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub memory: Option<MemoryProgress>,
+    /// Whether the guest is paused by direct calls instead of QMP. `None`: it has no standby, or an older release reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub short_pauses: Option<bool>,
 }
 
 impl Level3Report {
@@ -317,6 +320,7 @@ impl Level3Report {
             blackout_us: None,
             not_loaded: None,
             memory: None,
+            short_pauses: None,
         }
     }
 }

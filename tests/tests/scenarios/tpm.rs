@@ -137,6 +137,7 @@ pub fn secrets_outlast_a_takeover(system: System<'_>) {
     let lab = system.lab;
     let before = boot_id(lab);
     let (system, stream) = system.with_client();
+    system.assert_has_short_pauses("h1");
     system.goes_on_elsewhere_after(&stream, "h1", |active| {
         seal(lab, 1);
         lab.kill(active).expect("dies");

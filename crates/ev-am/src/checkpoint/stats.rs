@@ -139,6 +139,7 @@ impl Stats {
             not_loaded: None,
             blackout_us: self.blackout.map(micros),
             memory,
+            short_pauses: None,
         }
     }
 

@@ -114,6 +114,7 @@ fn all(level3: &Level3View) -> String {
         ("State", level3_state(&level3.state)),
         ("Checkpoint", format!("{} confirmed, one every {}", level3.confirmed, ms(level3.epoch_us))),
         ("Pause", format!("{} (median), {} (p99)", ms(level3.pause_median_us), ms(level3.pause_p99_us))),
+        ("Short pauses", short_pauses(level3).to_owned()),
         ("Stands still", format!("{} of the time", permille(level3.stood_still_permille))),
         ("Sent", format!("{} pages/s, {}/s", level3.pages_per_s, bytes(level3.bytes_per_s))),
         ("Added latency", format!("{} (median), {} (p99)", ms(level3.latency_median_us), ms(level3.latency_p99_us))),
@@ -126,6 +127,14 @@ fn all(level3: &Level3View) -> String {
         ),
         ("Last session", level3.last_end.clone().map_or_else(|| "-".to_owned(), |why| format!("ended: {why}"))),
     ])
+}
+
+fn short_pauses(level3: &Level3View) -> &'static str {
+    match level3.short_pauses {
+        Some(true) => "yes",
+        Some(false) => "no. Run ev check on both hosts. If both have this release and allow them, run ev vm-switch",
+        None => "-",
+    }
 }
 
 const WIDTHS: [usize; 10] = [25, 14, 9, 9, 9, 7, 9, 11, 9, 9];
@@ -184,6 +193,7 @@ mod tests {
             lag_median_us: 999,
             last_end: Some("the link was lost".to_owned()),
             blackout_us: None,
+            short_pauses: None,
         }
     }
 

@@ -28,6 +28,7 @@ fn a_guest_with_ide_and_the_old_adapter_loses_no_write_in_a_takeover() {
     ask(&lab, "bytes on its IDE disk", |guest| guest.fill(BESIDE_LOAD.0, 4, 7));
     let load = Load::start(&lab, 0, || TinyGuest::connect_patiently(TinyImage::ADDRESS));
     load.wait_for_more(5, LIMIT);
+    system.assert_has_short_pauses("h1");
     system.kill_active(&stream, "h1");
     system.assert_runs_with("h2", KVM);
     load.wait_for_more(5, LIMIT);

@@ -39,6 +39,7 @@ fn hosts_die_in_turn(lab: &TestLab) {
     for number in 1..=kills() {
         load.wait_for_more(5, LIMIT);
         system.assert_runs_with(&asked, KVM);
+        system.assert_has_short_pauses(&asked);
         let gone_on = system.goes_on_elsewhere_after(&stream, &asked, |active| {
             if number == TAKEOVER_WITH_COMPARISON {
                 let pages = Memories::at_next_checkpoint(&system, active).assert_equal();
@@ -104,6 +105,7 @@ fn windows_survives(lab: &TestLab) {
     let (system, boot_id) = protected_after_uefi(lab, TinyImage::find_for_pc(), "--windows");
     let (system, stream) = system.with_client();
     ask(lab, "bytes on its SATA disk", |guest| guest.fill(BESIDE_LOAD.0, 4, 7));
+    system.assert_has_short_pauses("h1");
     system.kill_active(&stream, "h1");
     system.assert_runs_with("h2", KVM);
     let arguments: Vec<String> = lab.processes("h2").unwrap().into_iter().flat_map(|qemu| qemu.arguments).collect();

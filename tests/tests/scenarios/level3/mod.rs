@@ -68,6 +68,7 @@ fn either_host_dies((system, stream): (System<'_>, Stream)) {
     let seen = stream.memory();
     let mut asked = "h1".to_owned();
     for round in 1..=2 {
+        system.assert_has_short_pauses(&asked);
         let gone_on = system.kill_active(&stream, &asked);
         println!("round {round}: {gone_on:?}");
         assert!(gone_on.blackout < deadline(BLACKOUT_MAX), "{gone_on:?}");
@@ -100,6 +101,7 @@ fn hosts_die_in_turn(lab: &TestLab) {
     let (system, stream) = System::tiny(lab);
     let (mut asked, mut blackouts) = ("h1".to_owned(), Vec::new());
     for _ in 0..kills {
+        system.assert_has_short_pauses(&asked);
         let gone_on = system.kill_active(&stream, &asked);
         system.bring_back(&stream, &gone_on);
         blackouts.push(gone_on.blackout);

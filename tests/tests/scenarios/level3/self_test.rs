@@ -4,8 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use ev_api::check::{CheckResult, Finding};
-use ev_tests::{Pool, TestLab, eventually};
-use rustix::process::{Pid, Signal, kill_process};
+use ev_tests::{Pool, System, TestLab, TinyImage, eventually};
 
 #[test]
 fn a_lost_record_of_the_self_test_is_a_warning_until_evd_has_repeated_it() {
@@ -22,13 +21,34 @@ fn a_lost_record_of_the_self_test_is_a_warning_until_evd_has_repeated_it() {
         || Some(pauses()).filter(|found| found.result != CheckResult::Ok).map_or(Ok(()), |found| Err(found.text));
     eventually("the self-test to pass", Duration::from_secs(90), is_ok);
 
-    let evd = lab.processes("h2").unwrap().into_iter().find(|process| process.program == "evd").unwrap();
-    let evd = Pid::from_raw(evd.pid.try_into().unwrap()).unwrap();
-    kill_process(evd, Signal::STOP).unwrap();
-    fs::remove_dir_all(lab.plan().run_dir(host).join("self-tests")).unwrap();
-    let without_record = pauses();
-    kill_process(evd, Signal::CONT).unwrap();
+    let without_record = lab.with_frozen_program("h2", "evd", || {
+        fs::remove_dir_all(lab.plan().run_dir(host).join("self-tests")).unwrap();
+        pauses()
+    });
+    let without_record = without_record.unwrap().expect("evd runs");
     assert_eq!(without_record.result, CheckResult::Warning, "{}", without_record.text);
     assert!(without_record.text.contains("the running evd"), "{}", without_record.text);
     eventually("the self-test to be repeated", Duration::from_secs(90), is_ok);
+}
+
+#[test]
+fn a_guest_without_a_passed_self_test_shows_its_longer_pauses_and_is_taken_over() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let records = lab.plan().run_dir(lab.plan().node("h1").unwrap()).join("self-tests");
+    eventually("a file in the place of the records", Duration::from_secs(90), || {
+        fs::remove_dir_all(&records).and_then(|()| fs::write(&records, [])).map_err(|error| error.to_string())
+    });
+    let (system, stream) = System::start_in(&lab, pool, &TinyImage::find().light(), 2, &[]).with_client();
+    let short_pauses = |active| {
+        system.protected_on(active);
+        let stats = pool.ok(active, &["vm-stats", system.vm]);
+        stats.lines().find(|line| line.starts_with("Short pauses")).expect("a line").to_owned()
+    };
+    let before = short_pauses("h1");
+    assert!(before.contains(" no. Run ev check"), "{before}");
+    system.goes_on_elsewhere_after(&stream, "h1", |active| lab.kill_guest(active, system.vm));
+    let after = short_pauses("h2");
+    assert!(after.ends_with(" yes"), "{after}");
+    system.unnoticed(stream, &["h1", "h2"]);
 }

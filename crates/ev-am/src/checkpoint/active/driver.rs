@@ -16,7 +16,7 @@ use ev_checkpoint::{LaneMessage, ShipNotice};
 use ev_core::checkpoint::{Action, Event, Goal, Phase, Proposal, Session};
 use ev_core::report::{Level3Report, Level3State};
 use ev_failpoint::{Step, reach};
-use ev_vm::checkpoint::{Capture, EpochBuffer};
+use ev_vm::checkpoint::{Capture, EpochBuffer, PauseWay};
 use ev_vm::ram::PassReport;
 use ev_wire::lease::boot_time;
 use tokio::sync::mpsc;
@@ -183,9 +183,11 @@ impl Driver {
             self.send_stranded_frames();
         }
         let state = self.state();
+        let protecting = self.work.as_ref().filter(|_| state == Level3State::Protected);
         self.report.renew(state, |state| Level3Report {
             last_end: self.attempts.last_end().map(End::to_string),
             not_loaded: self.aim.not_loaded().map(End::to_string),
+            short_pauses: protecting.map(|work| work.way_to_pause() == PauseWay::Direct),
             ..self.stats.report(state, &self.spec.hold)
         });
     }
