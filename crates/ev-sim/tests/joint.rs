@@ -40,3 +40,8 @@ fn no_forecast_for_a_failed_storage_promises_too_much() {
     println!("{continues} continue, {} restart and {stops} stop", count(Fate::Restarts));
     assert!(!all_are_run() || (continues > fates.len() / 2 && stops > fates.len() / 50), "too little is tried");
 }
+
+#[test]
+fn a_guest_continues_if_its_disk_fails_before_its_host_knows_that_it_is_protected() {
+    assert_eq!(forecast(1_798_719_190_000_859), Some(Fate::Continues));
+}

@@ -153,7 +153,10 @@ impl Guests {
         let standby = view.can_go_on(vm);
         match (vm.desired, &ended.cause) {
             // A QEMU that died is survived like a host that died; it is no failure of the guest to start.
-            (_, EndCause::Crashed(_) | EndCause::OutOfMemory | EndCause::LeaseLost) if standby.is_some() => {
+            // A host whose disk has failed ends its guest if it has not yet heard that the standby holds the memory.
+            (_, EndCause::Crashed(_) | EndCause::OutOfMemory | EndCause::LeaseLost | EndCause::DiskSetBack)
+                if standby.is_some() =>
+            {
                 standby.filter(|host| view.is_heard(*host)).map(|host| AuthorityChange::Continue { host })
             }
             (Desired::Shutdown | Desired::ForceOff, _) | (Desired::Running, EndCause::GuestShutdown) => {
