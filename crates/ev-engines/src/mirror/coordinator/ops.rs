@@ -342,7 +342,9 @@ impl Coordinator {
 
     /// It is read here, even if that failed before: the block may have been repaired or written meanwhile.
     fn partner_read_failed(&mut self, op: OpId, extent: Extent, out: &mut Vec<Action>) {
-        let local_can = self.record.is_some_and(|record| record.good.local) && !self.local.failed;
+        // A replica that has just returned has everything before the record says so.
+        let is_whole = self.record.is_some_and(|record| record.good.local) || self.own.is_ready();
+        let local_can = is_whole && !self.local.failed;
         let Some(entry) = self.ops.get_mut(&op) else { return };
         if local_can {
             entry.partner = Leg::Failed;

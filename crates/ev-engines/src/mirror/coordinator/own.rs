@@ -19,7 +19,7 @@ use ev_types::time::Instant;
 use super::super::acknowledge::Leg;
 use super::super::extent::Extent;
 use super::super::history::{Health, History, ReplicaInfo};
-use super::super::message::{Action, CopyKind, Message, OpId, Trouble};
+use super::super::message::{Action, CopyKind, Message, Trouble};
 use super::super::region::RegionSet;
 use super::super::room::Room;
 use super::Coordinator;
@@ -37,7 +37,7 @@ enum Step {
     Copying,
     Owning,
     Ready,
-    Closing(OpId),
+    Closing,
 }
 
 /// Where this host's own replica is on its way back.
@@ -60,7 +60,7 @@ impl Own {
     /// Whether the guest's writes go to this replica although the record does not call it good.
     pub fn is_written(&self) -> bool {
         match self.step {
-            Step::Copying | Step::Owning | Step::Ready | Step::Closing(_) => true,
+            Step::Copying | Step::Owning | Step::Ready | Step::Closing => true,
             Step::Idle { .. } | Step::Disowning(_) => false,
         }
     }
@@ -110,7 +110,7 @@ impl Coordinator {
             Step::Disowning(kind) if self.local.is_stored() => self.own_copy_begins(kind),
             Step::Owning if self.local.is_stored() && self.own_knows_all_ops() => self.own.step = Step::Ready,
             Step::Ready if self.record.is_some_and(|record| record.good.local) => self.close_own(out),
-            Step::Idle { .. } | Step::Disowning(_) | Step::Copying | Step::Owning | Step::Ready | Step::Closing(_) => {}
+            Step::Idle { .. } | Step::Disowning(_) | Step::Copying | Step::Owning | Step::Ready | Step::Closing => {}
         }
     }
 
@@ -186,17 +186,15 @@ impl Coordinator {
         self.control(op);
         let current = self.local.history().current;
         out.push(Action::Send(Message::CopyEnd { op, current }));
-        self.own.step = Step::Closing(op);
+        self.partner.history = History { current, bitmap_base: current };
+        self.partner.link = Link::Relieving(op);
+        self.own.step = Step::Closing;
     }
 
-    /// The partner has answered; perhaps to what ends the way back.
-    pub(super) fn own_closed(&mut self, op: OpId) {
-        if self.own.step == Step::Closing(op) {
-            self.own = Own::new();
-            let current = self.local.history().current;
-            self.partner.history = History { current, bitmap_base: current };
-            self.partner.link = Link::InStep;
-        }
+    /// The partner has stopped marking. If this replica was lost meanwhile, the partner is entrusted again, as after any loss.
+    pub(super) fn own_closed(&mut self) {
+        self.own = Own::new();
+        self.partner.link = Link::InStep;
     }
 
     /// The link or this replica is lost. What is complete stays so: it has been written with everything.
@@ -204,7 +202,7 @@ impl Coordinator {
         match self.own.step {
             Step::Ready if !self.local.failed => {}
             Step::Idle { .. } => {}
-            Step::Disowning(_) | Step::Copying | Step::Owning | Step::Ready | Step::Closing(_) => {
+            Step::Disowning(_) | Step::Copying | Step::Owning | Step::Ready | Step::Closing => {
                 self.own.step = Step::Idle { from: self.now };
             }
         }

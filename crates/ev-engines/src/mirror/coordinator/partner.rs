@@ -56,6 +56,8 @@ pub(super) enum Link {
     Entrusting(OpId),
     /// It alone is good, and marks what is written for our replica.
     Alone,
+    /// Both are good again, and it was told to stop marking. It can't be entrusted before it has answered, because it clears its map last.
+    Relieving(OpId),
 }
 
 /// Which partner may take up where the last link ended.
@@ -118,7 +120,7 @@ impl Partner {
     /// Whether it gets the guest's writes now.
     pub fn takes_part(&self) -> bool {
         match self.link {
-            Link::Copying | Link::InStep | Link::Alone => true,
+            Link::Copying | Link::InStep | Link::Alone | Link::Relieving(_) => true,
             Link::Down
             | Link::Greeting(_)
             | Link::Behind(_)
@@ -131,7 +133,7 @@ impl Partner {
 
     /// Whether it is linked and has every acknowledged write.
     pub fn has_everything(&self) -> bool {
-        matches!(self.link, Link::InStep | Link::Alone)
+        matches!(self.link, Link::InStep | Link::Alone | Link::Relieving(_))
     }
 
     /// Whether it marks what is written, so that we need not.
@@ -344,7 +346,7 @@ impl Coordinator {
             Link::Down | Link::Greeting(_) => ReplicaState::Unreachable,
             Link::Behind(_) | Link::Stalled { .. } => ReplicaState::Stale,
             Link::Preparing(_) | Link::Copying => ReplicaState::Copying,
-            Link::InStep | Link::Entrusting(_) | Link::Alone => ReplicaState::Online,
+            Link::InStep | Link::Entrusting(_) | Link::Alone | Link::Relieving(_) => ReplicaState::Online,
             Link::Failed { .. } => ReplicaState::Failed,
         })
     }

@@ -47,7 +47,8 @@ impl Coordinator {
             | Link::Stalled { .. }
             | Link::Failed { .. }
             | Link::Entrusting(_)
-            | Link::Alone => {}
+            | Link::Alone
+            | Link::Relieving(_) => {}
         }
     }
 
@@ -151,9 +152,7 @@ impl Coordinator {
                 self.partner.link = Link::Alone;
                 self.resend(out);
             }
-            Link::Alone => {
-                self.own_closed(op);
-            }
+            Link::Relieving(asked) if asked == op => self.own_closed(),
             _ => {}
         }
     }

@@ -185,10 +185,12 @@ impl Coordinator {
         let hangs = self.patience.hangs(Source::Partner);
         match self.partner.link {
             _ if self.was_ahead() => PartnerView::Behind,
-            Link::InStep | Link::Alone | Link::Entrusting(_) | Link::Down | Link::Greeting(_) if hangs => {
+            Link::InStep | Link::Alone | Link::Relieving(_) | Link::Entrusting(_) | Link::Down | Link::Greeting(_)
+                if hangs =>
+            {
                 PartnerView::Lost
             }
-            Link::InStep | Link::Alone | Link::Entrusting(_) => PartnerView::InStep,
+            Link::InStep | Link::Alone | Link::Relieving(_) | Link::Entrusting(_) => PartnerView::InStep,
             Link::Behind(_) | Link::Preparing(_) | Link::Copying | Link::Stalled { .. } => PartnerView::Behind,
             Link::Failed { .. } => PartnerView::Lost,
             Link::Down | Link::Greeting(_) => {

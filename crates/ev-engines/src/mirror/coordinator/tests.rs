@@ -3,6 +3,7 @@
 mod ahead;
 mod compare;
 mod hold;
+mod own;
 mod patience;
 mod room;
 
