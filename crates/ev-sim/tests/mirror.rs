@@ -4,8 +4,8 @@
 //! schedule, `EVENKEEL_TRACE=1` tells what happens in it, `EVENKEEL_SCHEDULES=n` runs so many instead of 20,000.
 
 use ev_sim::mirror::{
-    Cut, Summary, run, run_on_hanging_storage, run_on_rotten_storage, run_protected_with_cut, run_with_cut,
-    run_with_snapshots,
+    Cut, Summary, run, run_on_hanging_storage, run_on_rotten_storage, run_protected_with_cut, run_with_aimed_faults,
+    run_with_cut, run_with_snapshots,
 };
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules, seeds};
 
@@ -55,6 +55,20 @@ fn a_repair_of_rotten_storage_never_replaces_what_the_guest_wrote_later() {
         assert!(repaired > schedules / 4, "only {repaired} comparisons repair something");
         assert!(failed_disks > schedules / 20, "only {failed_disks} disks fail");
     }
+}
+
+#[test]
+fn a_replica_that_fails_just_as_it_returns_gets_all_later_writes() {
+    _ = run_on_rotten_storage(1_798_719_190_002_156);
+}
+
+#[test]
+fn no_write_is_lost_by_faults_at_the_beginning_or_the_end_of_a_copy() {
+    let mut total = Summary::default();
+    let schedules = schedules(2_000);
+    for_each_seed(schedules, |seed| total.add(run_with_aimed_faults(seed)));
+    eprintln!("{total:?}");
+    assert!(!all_are_run() || total.came_home > schedules / 8, "too few replicas of the active host return");
 }
 
 #[test]

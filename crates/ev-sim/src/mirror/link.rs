@@ -32,6 +32,14 @@ impl Link {
         Self { to: [VecDeque::new(), VecDeque::new()], held: [true, true], stalled_until: [0, 0], cut: false }
     }
 
+    /// Whether an order to change the partner's superblock is on its way.
+    pub fn changes_history(&self) -> bool {
+        let mut messages = self.to.iter().flatten().map(|packet| &packet.message);
+        messages.any(|message| {
+            matches!(message, Message::History { .. } | Message::CopyBegin { .. } | Message::CopyEnd { .. })
+        })
+    }
+
     /// Cuts it: of what is on its way, some from the front still arrives.
     pub fn cut(&mut self, rng: &mut Rng) {
         if self.cut {

@@ -408,6 +408,36 @@ pub fn run_on_rotten_storage(seed: u64) -> Summary {
     world.must_end_well()
 }
 
+/// Few faults, so that copies get to their end.
+const BETWEEN_CHANGES: Weather = Weather { disk_fails: 1, ..Weather::CALM };
+/// A history changes within a few events, which faults at random seldom hit.
+const DURING_CHANGE: Weather = Weather { disk_fails: 20, cut_link: 2, kill: 2, power: 1, stall: 4, ..Weather::CALM };
+/// Enough events for several copies.
+const AIMED_STEPS: u64 = 8_000;
+/// At the usual pace of repairs, the active host's own replica would seldom return before the faults end.
+const AIMED_REPAIR_PER_MILLE: u64 = 100;
+
+/// Runs the schedule of `seed` with most faults at the moments when a copy begins or ends, or the partner is left alone.
+///
+/// # Panics
+/// When a rule is broken.
+#[must_use]
+pub fn run_with_aimed_faults(seed: u64) -> Summary {
+    let mut world = World::new(seed, false);
+    for _ in 0..AIMED_STEPS {
+        let is_changing = world.link.as_ref().is_some_and(super::link::Link::changes_history);
+        let weather = if is_changing { DURING_CHANGE } else { BETWEEN_CHANGES };
+        if world.rng.per_mille(AIMED_REPAIR_PER_MILLE) {
+            world.bring_back();
+        }
+        world.faults(weather);
+        world.delays(weather);
+        world.event(weather);
+        world.check_same();
+    }
+    world.must_end_well()
+}
+
 /// Links break and hosts fail, and storage works: a snapshot on storage that fails is dropped, whatever it holds.
 const SNAPPED: Weather = Weather {
     cut_link: 2,
