@@ -62,7 +62,7 @@
     <label>Longest pause of a Level 3 guest, in ms <input type="number" min="20" max="1000" required bind:value={shown.blackout} /><small>Approximate. Less slows a busy guest more</small></label>
     <label>VMs of one host that send their memory at once <input type="number" min="1" required bind:value={shown.sync} /></label>
     <label>A disk may take this long to answer, in s <input type="number" min="0.5" max="60" step="any" required bind:value={shown.storage} /><small>Then VMs continue without it</small></label>
-    <label>A silent host counts as dead after, in s <input type="number" min="0.4" max="10" step="any" required bind:value={shown.detection} /><small>More bears longer network outages. Each takeover is later by as much</small></label>
+    <label>A silent host counts as dead after, in s <input type="number" min="0.4" max="10" step="any" required bind:value={shown.detection} /><small>With 0.4, Level 3 waits only 0.1 s on steady links. A longer time bears longer network outages, and each takeover waits for all of it</small></label>
     <label>Lease, in s <input type="number" min="2" max="30" step="any" required bind:value={shown.lease} /><small>At least 1.5 s more. VMs at Levels 1 and 2 restart no earlier. It can be shortened only while no protected VM runs</small></label>
     <label>Keep memory free for protected VMs of other hosts <select bind:value={shown.reserve}><option value={true}>yes</option><option value={false}>no</option></select><small>An unprotected VM that needs this memory does not start</small></label>
   </Form>

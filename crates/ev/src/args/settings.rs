@@ -30,7 +30,8 @@ pub struct SettingsArgs {
     /// restart no earlier after a failure. It can be shortened only while no protected VM runs
     #[arg(long, value_name = "MILLISECONDS")]
     pub lease: Option<u64>,
-    /// Time until a silent host counts as dead (400 to 10000). The lease must be at least twice that, and 1200 more
+    /// Time until a silent host counts as dead (400 to 10000). The lease must be at least twice that, and 1200 more.
+    /// With 400, Level 3 waits only 100 on steady links
     #[arg(long, value_name = "MILLISECONDS")]
     pub detection: Option<u64>,
     /// Another name or address under which browsers reach the pool. Can be given several times, and replaces the earlier
