@@ -225,3 +225,15 @@ async fn curl_gets_each_refusal_that_the_host_sends_before_it_has_read_the_body(
         assert!(said.starts_with("HTTP/2 401") && said.ends_with('}'), "attempt {attempt}: {said}");
     }
 }
+
+/// This body is longer than the stream's window, so an early refusal always finds curl still sending.
+#[tokio::test]
+async fn a_refusal_waits_until_curl_has_sent_a_short_body() {
+    let host = Host::start(1);
+    host.create_pool().await;
+    let body = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&body, "x".repeat(600_000)).unwrap();
+    let (file, address) = (format!("@{}", body.path().display()), url(&host, "/v1/vms"));
+    let said = curl(&["--insecure", "--write-out", " sent %{size_upload}", "--data", &file, &address]).await;
+    assert!(said.starts_with("HTTP/2 401") && said.ends_with("} sent 600000"), "{said}");
+}

@@ -64,7 +64,7 @@ async fn answer(work: Arc<watch::Sender<usize>>, mut request: Request, next: Nex
     if let Some(Ok(host)) = request.uri().authority().map(|host| HeaderValue::from_str(host.as_str())) {
         request.headers_mut().insert(header::HOST, host);
     }
-    let response = next.run(request.map(super::unread::read_to_end)).await;
+    let response = super::unread::answer_after_body(request, next).await;
     response.map(|body| Body::new(Counted { body, work, running: Some(running) }))
 }
 

@@ -1,39 +1,53 @@
-//! Reads the rest of a request that was answered early, such as a refused one.
+//! Reads the rest of a request before its early answer leaves, such as a refusal.
 //!
-//! Otherwise HTTP/2 resets the stream. That is allowed, but curl 7.88 then drops the answer that it has received.
+//! curl 7.88 ends its body too soon when it sees a refusal. HTTP/2 then resets the stream, and curl drops the refusal's text.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
+use axum::extract::Request;
+use axum::middleware::Next;
+use axum::response::Response;
 use http_body_util::BodyExt;
 use hyper::body::{Body as _, Frame, SizeHint};
+use tokio::sync::oneshot;
 
 /// A longer body, or one of unknown length, is an upload. Its stream is reset, so that the client stops sending.
 const BYTES_MAX: u64 = 1 << 20;
 /// The stream of a client that is slower is reset.
 const TIME_MAX: Duration = Duration::from_secs(2);
 
-/// The same body. If it is short and is dropped before its end, a task reads the rest and discards it.
-pub fn read_to_end(body: Body) -> Body {
-    let is_short = body.size_hint().exact().is_some_and(|bytes| bytes <= BYTES_MAX);
-    if is_short { Body::new(ReadToEnd(body)) } else { body }
+/// Holds the answer back until the end of a short body that the route has dropped.
+pub async fn answer_after_body(request: Request, next: Next) -> Response {
+    if request.body().size_hint().exact().is_none_or(|bytes| bytes > BYTES_MAX) {
+        return next.run(request).await;
+    }
+    let (back, mut dropped) = oneshot::channel();
+    let response = next.run(request.map(|body| Body::new(Lent { body, back: Some(back) }))).await;
+    if let Ok(mut rest) = dropped.try_recv() {
+        let discard = async { while let Some(Ok(_)) = rest.frame().await {} };
+        let _ = tokio::time::timeout(TIME_MAX, discard).await;
+    }
+    response
 }
 
-struct ReadToEnd(Body);
+/// A body that returns its unread rest when it is dropped.
+struct Lent {
+    body: Body,
+    back: Option<oneshot::Sender<Body>>,
+}
 
-impl Drop for ReadToEnd {
+impl Drop for Lent {
     fn drop(&mut self) {
-        let mut rest = std::mem::take(&mut self.0);
-        if let (false, Ok(runtime)) = (rest.is_end_stream(), tokio::runtime::Handle::try_current()) {
-            let discard = async move { while let Some(Ok(_)) = rest.frame().await {} };
-            runtime.spawn(async { tokio::time::timeout(TIME_MAX, discard).await });
+        if let Some(back) = self.back.take().filter(|_| !self.body.is_end_stream()) {
+            drop(back.send(std::mem::take(&mut self.body)));
         }
     }
 }
 
-impl hyper::body::Body for ReadToEnd {
+impl hyper::body::Body for Lent {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -41,14 +55,14 @@ impl hyper::body::Body for ReadToEnd {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.0).poll_frame(context)
+        Pin::new(&mut self.body).poll_frame(context)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        self.body.size_hint()
     }
 }
