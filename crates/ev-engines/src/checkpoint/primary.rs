@@ -221,6 +221,8 @@ pub struct Primary {
     pace: Pace,
     limits: PaceLimits,
     proposed: Option<(Proposal, Instant)>,
+    /// The record was without the standby during a pause. Its replicas may count again by the time that the pause is over.
+    was_granted_early: bool,
     standing: Standing,
     goal: Goal,
     closing: Closing,
@@ -246,6 +248,7 @@ impl Primary {
             pace: Pace::new(limits, now),
             limits,
             proposed: None,
+            was_granted_early: false,
             standing: Standing::MayStart,
             goal: Goal::Protect,
             closing: Closing::default(),
@@ -417,14 +420,19 @@ impl Primary {
 
     fn part(&mut self, now: Instant, out: &mut Vec<Action>) {
         let are_alike = self.phase == Phase::Releasing;
+        let is_pause_over = !self.capturing && !self.braking;
+        if is_pause_over && std::mem::take(&mut self.was_granted_early) {
+            self.proposed = None;
+        }
         match self.standing {
             Standing::MayGoOn if are_alike => self.propose(now, Proposal::Release, out),
             Standing::MayStart if are_alike => self.run_freely(out),
             Standing::MayGoOn | Standing::MayStart => self.propose(now, Proposal::StandbyLost, out),
             // A pause may have answered flushes early. The caller reports the end of the pause when they are done.
-            Standing::Nothing if !self.capturing && !self.braking => self.run_freely(out),
+            Standing::Nothing if is_pause_over => self.run_freely(out),
+            Standing::Nothing => self.was_granted_early = true,
             // What is held stays held: the guest goes on elsewhere, without it.
-            Standing::Nothing | Standing::Everything => {}
+            Standing::Everything => {}
         }
     }
 

@@ -100,6 +100,18 @@ fn a_standby_that_is_lost_in_the_first_pause_needs_a_record_before_output_is_fre
 }
 
 #[test]
+fn replicas_that_count_again_before_a_pause_is_over_are_given_up_as_soon_as_it_is() {
+    let mut engine = protected();
+    assert_eq!(step(&mut engine, 100, Event::OutputWaits), [Action::Capture { epoch: Epoch(2) }]);
+    assert_eq!(step(&mut engine, 101, Event::LinkDown), [Action::End, Action::Propose(Proposal::StandbyLost)]);
+    assert_eq!(step(&mut engine, 130, Event::Record(Standing::Nothing)), []);
+    assert_eq!(step(&mut engine, 160, Event::Record(Standing::MayStart)), []);
+    assert_eq!(step(&mut engine, 200, Event::CaptureFailed { held: true }), [Action::Propose(Proposal::StandbyLost)]);
+    assert_eq!(step(&mut engine, 210, Event::Tick), []);
+    assert_eq!(step(&mut engine, 230, Event::Record(Standing::Nothing)), [Action::Release(Output::Free)]);
+}
+
+#[test]
 fn a_lost_standby_holds_output_until_the_record_is_without_it_and_for_good_if_it_took_over() {
     for (standing, freed) in [(Standing::Nothing, true), (Standing::Everything, false)] {
         let mut engine = protected();

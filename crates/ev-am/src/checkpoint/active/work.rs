@@ -15,7 +15,7 @@ use ev_net::OutputHold;
 use ev_vm::Guest;
 use ev_vm::checkpoint::{AtStop, Build, Capture, CaptureError, Checkpoint, EpochBuffer, PauseWay, Processors};
 use ev_vm::ram::{PartlyDone, PassReport, RamTracker};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 use super::pauses::DiskPauses;
 use super::reasons::End;
@@ -72,6 +72,8 @@ pub struct Work {
     is_loaded: bool,
     /// What is known of why it ends.
     why: Option<End>,
+    /// Dropped with the session.
+    lasts: watch::Sender<()>,
 }
 
 /// What waits for the capture and a buffer.
@@ -159,6 +161,7 @@ impl Work {
             last_epoch: None,
             is_loaded: false,
             why: None,
+            lasts: watch::Sender::new(()),
         }
     }
 
@@ -225,6 +228,12 @@ impl Work {
 
     pub fn checkpoint_waits(&self) -> bool {
         matches!(self.pending, Some(Pending::Checkpoint(_)))
+    }
+
+    /// Returns when the session is over.
+    pub fn over(&self) -> impl Future<Output = ()> + use<> {
+        let mut lasts = self.lasts.subscribe();
+        async move { _ = lasts.changed().await }
     }
 
     /// The capture, if it is free and nothing waits for it.
@@ -487,7 +496,11 @@ pub async fn checkpoint(
     Done::Captured(epoch, taken.map(captured))
 }
 
-/// Whether QEMU is gone, or about to be.
-pub async fn has_died(guest: &Guest) -> bool {
-    tokio::time::timeout(DYING_TIME_MAX, guest.exited()).await.is_ok()
+/// Whether QEMU is gone, or about to be. The wait keeps the standby for a takeover, so it ends with the session.
+pub async fn has_died(guest: &Guest, session_over: impl Future<Output = ()>) -> bool {
+    tokio::select! {
+        biased;
+        exited = tokio::time::timeout(DYING_TIME_MAX, guest.exited()) => exited.is_ok(),
+        () = session_over => false,
+    }
 }

@@ -64,7 +64,7 @@ impl Driver {
             capture.make_next_the_last();
             self.spec.hold.note_arrivals();
         }
-        let (session, inner) = (work.session(), self.inner.clone());
+        let (session, over, inner) = (work.session(), work.over(), self.inner.clone());
         work.count_disk_writes_after(epoch);
         let snapshot = self.snapshots.at_end_of(epoch);
         let (passes, at_stop) = (work.passes_ahead(capture.tracker()), work.at_stop(&self.spec.hold, epoch, snapshot));
@@ -75,7 +75,7 @@ impl Driver {
                 let pause = captured.checkpoint.times.running;
                 let _ = inner.send(Inner::Done(session, done)).await;
                 Done::Durable { epoch, pause }
-            } else if work::has_died(&guest).await {
+            } else if work::has_died(&guest, over).await {
                 return tracing::warn!(%epoch, "QEMU died; the standby has what was confirmed");
             } else {
                 if epoch > Epoch::FIRST {
