@@ -29,6 +29,9 @@ chgrp kvm /dev/kvm
 chmod 660 /dev/kvm
 ip link set lo up
 stty --file /dev/ttyS1 raw
+# This hangs if the timer of a processor is dead.
+for processor in 0 1 2; do taskset --cpu-list $processor sleep 0.01; done
+: >/io/booted
 status=0
 # No guest may run on the first processor: the emulator damages its state for AMD-V (ADR 57).
 taskset --cpu-list 1,2 bash /io/job.sh </dev/null >/dev/ttyS1 2>&1 || status=$?

@@ -5,10 +5,11 @@
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::job::{Job, quoted};
 use crate::guests::cpio::Archive;
@@ -20,6 +21,9 @@ use crate::second_qemu;
 const FIRST_MODULES: [&str; 6] = ["virtio_blk", "9pnet_virtio", "9p", "overlay", "crc32c_generic", "ext4"];
 /// One second in the machine takes this many outside, on a machine of the usual speed.
 const CLOCK_DIVISOR: f64 = 10.0;
+/// A boot that takes longer hangs, on a machine of the usual speed.
+const BOOT_TIME_MAX: Duration = Duration::from_secs(120);
+const BOOTS_MAX: usize = 3;
 const MEMORY_MIB: &str = "5120";
 /// Size of `/var/tmp` in the machine. The file is sparse.
 const DISK_BYTES: u64 = 200 << 30;
@@ -31,6 +35,7 @@ pub struct Machine {
     initrd: Vec<u8>,
     /// The rate of the time stamp counter that Linux is told. It is higher than the true one, so all clocks run slower.
     tsc_khz: f64,
+    boot_time_max: Duration,
 }
 
 impl Machine {
@@ -47,7 +52,9 @@ impl Machine {
         for (number, module) in kernel.compressed_modules(&FIRST_MODULES)?.iter().enumerate() {
             archive.program(&format!("modules/{number:02}.ko"), module);
         }
-        Ok(Self { kernel, initrd: archive.finish(), tsc_khz: tsc_khz() * CLOCK_DIVISOR * slowness.max(1.0) })
+        let slowness = slowness.max(1.0);
+        let (tsc_khz, boot_time_max) = (tsc_khz() * CLOCK_DIVISOR * slowness, BOOT_TIME_MAX.mul_f64(slowness));
+        Ok(Self { kernel, initrd: archive.finish(), tsc_khz, boot_time_max })
     }
 
     /// Boots the machine, runs the job in it, and returns whether the job succeeded.
@@ -66,7 +73,7 @@ impl Machine {
         quiet(Command::new("mkfs.ext4").args(["-q", "-N", "20000", "-O", "^has_journal"]).arg(&disk))?;
         let mut qemu = self.qemu(job, &initrd, &disk);
         qemu.stdin(Stdio::null()).stdout(output).stderr(File::create(io.join("qemu.log"))?);
-        qemu.status().context("starting QEMU 10.0")?;
+        boot(&mut qemu, &io.join("booted"), self.boot_time_max)?.wait()?;
         match fs::read_to_string(io.join("status")) {
             Ok(status) => Ok(status.trim() == "0"),
             Err(_) => {
@@ -99,6 +106,26 @@ impl Machine {
     }
 }
 
+/// Starts the machine, and returns it when it has made the file `booted` or has ended. A machine that hangs before that is
+/// started again (ADR 57). The job begins only after that file is there, so no job runs twice.
+fn boot(qemu: &mut Command, booted: &Path, time_max: Duration) -> Result<Child> {
+    for _ in 0..BOOTS_MAX {
+        let (mut machine, start) = (qemu.spawn().context("starting QEMU 10.0")?, Instant::now());
+        while !booted.exists() && machine.try_wait()?.is_none() && start.elapsed() < time_max {
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        if booted.exists() || machine.try_wait()?.is_some() {
+            return Ok(machine);
+        }
+        eprintln!("    the emulated machine has not booted within {} s, and is ended", time_max.as_secs());
+        // `timeout` passes this signal on to QEMU.
+        kill_process(Pid::from_child(&machine), Signal::TERM)?;
+        machine.wait()?;
+        ensure!(!booted.exists(), "the emulated machine has booted too late");
+    }
+    bail!("the emulated machine hung in {BOOTS_MAX} boots: see {}", booted.with_file_name("console.log").display())
+}
+
 /// A path as the value in one of QEMU's options, where a comma must be doubled.
 fn in_option(path: &Path) -> String {
     path.to_string_lossy().replace(',', ",,")
@@ -113,4 +140,21 @@ fn tsc_khz() -> f64 {
     std::thread::sleep(Duration::from_millis(200));
     let thousands = u32::try_from(read().wrapping_sub(before) / 1_000).unwrap_or(u32::MAX);
     f64::from(thousands) / start.elapsed().as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_boot_that_hangs_is_repeated_but_a_job_that_fails_is_not() {
+        let folder = tempfile::tempdir().unwrap();
+        let script = "mkdir first 2>/dev/null && exec sleep 600; : >booted; echo ran >>job; exit 1";
+        let mut machine = Job::with_time_limit("sh");
+        machine.args(["-c", script]).current_dir(&folder);
+        let time_max = ev_pace::deadline(Duration::from_secs(3));
+        let status = boot(&mut machine, &folder.path().join("booted"), time_max).unwrap().wait().unwrap();
+        assert_eq!(status.code(), Some(1));
+        assert_eq!(fs::read_to_string(folder.path().join("job")).unwrap(), "ran\n");
+    }
 }
