@@ -11,13 +11,15 @@ const MAGIC: [u8; 4] = *b"EVHB";
 pub const HEARTBEAT_VERSION: u16 = 1;
 /// Length of the datagram.
 pub const HEARTBEAT_BYTES: usize = 96;
-/// Longest datagram that a later version may send. A longer one is cut off by the socket and then not valid.
+/// The receiver's socket cuts a datagram off after so many bytes, so its hash must end there at the latest.
 pub const HEARTBEAT_BYTES_MAX: usize = 512;
 const MAC_BYTES: usize = 32;
 /// Added to the path of a quick heartbeat. These have a sequence of their own. Older programs ignore them, because the path is wrong.
 pub const QUICK: u16 = 0x8000;
 /// Added too while the sender loses the receiver's quick heartbeats on that path.
 pub const LOSING: u16 = 0x4000;
+/// Added to the copy of a quick heartbeat that fills the path's largest packet: see [`Heartbeat::encode_large`].
+pub const LARGE: u16 = 0x2000;
 
 /// The pool's key for heartbeats, derived from a secret that only its hosts know.
 #[derive(Clone)]
@@ -113,6 +115,18 @@ impl Heartbeat {
     /// The datagram to send.
     #[must_use]
     pub fn encode(&self, key: &HeartbeatKey) -> [u8; HEARTBEAT_BYTES] {
+        self.signed(key)
+    }
+
+    /// A datagram of this length, but of [`HEARTBEAT_BYTES_MAX`] at least. What the receiver cuts off is zeros.
+    #[must_use]
+    pub fn encode_large(&self, key: &HeartbeatKey, bytes: usize) -> Vec<u8> {
+        let mut datagram = vec![0; bytes.max(HEARTBEAT_BYTES_MAX)];
+        datagram[..HEARTBEAT_BYTES_MAX].copy_from_slice(&self.signed::<HEARTBEAT_BYTES_MAX>(key));
+        datagram
+    }
+
+    fn signed<const BYTES: usize>(&self, key: &HeartbeatKey) -> [u8; BYTES] {
         let head = Head {
             magic: MAGIC,
             version: U16::new(HEARTBEAT_VERSION),
@@ -124,11 +138,11 @@ impl Heartbeat {
         };
         let received = self.received.unwrap_or(Beat { run: 0, sequence: 0 });
         let received = Received { run: U64::new(received.run), sequence: U64::new(received.sequence) };
-        let mut datagram = [0; HEARTBEAT_BYTES];
-        let (signed, mac) = datagram.split_at_mut(HEARTBEAT_BYTES - MAC_BYTES);
+        let mut datagram = [0; BYTES];
+        let (signed, mac) = datagram.split_at_mut(BYTES - MAC_BYTES);
         let (first, rest) = signed.split_at_mut(size_of::<Head>());
         first.copy_from_slice(head.as_bytes());
-        rest.copy_from_slice(received.as_bytes());
+        rest[..size_of::<Received>()].copy_from_slice(received.as_bytes());
         mac.copy_from_slice(blake3::keyed_hash(&key.0, signed).as_bytes());
         datagram
     }

@@ -3,6 +3,7 @@
 //! Hosts that share a guest at Level 3 also send each other [`quick`] heartbeats (ADR 91).
 
 mod ear;
+mod large;
 mod quick;
 mod thread;
 

@@ -109,12 +109,26 @@ fn an_active_host_that_sends_but_receives_nothing_leaves_the_guest_to_the_pool_m
 
 #[test]
 fn a_link_that_begins_to_lose_packets_is_left_within_a_second() {
+    links_are_left_within_a_second(&TestLab::up(2, 1), Flaw::Loss(5));
+}
+
+#[test]
+fn a_link_that_begins_to_drop_jumbo_frames_is_left_within_a_second() {
     let lab = TestLab::up(2, 1);
-    let (system, stream) = System::tiny(&lab);
+    for host in ["h1", "h2"] {
+        for network in [Network::Private1, Network::Private2] {
+            lab.set_mtu(host, network, 9_000).unwrap();
+        }
+    }
+    links_are_left_within_a_second(&lab, Flaw::NoJumboFrames);
+}
+
+fn links_are_left_within_a_second(lab: &TestLab, flaw: Flaw) {
+    let (system, stream) = System::tiny(lab);
     // The disks are on one of them, and the memory is on the other one.
     for network in [Network::Private1, Network::Private2] {
         stream.take_longest_gap();
-        lab.spoil(network, Flaw::Loss(5)).expect("spoils");
+        lab.spoil(network, flaw).expect("spoils");
         stream.wait_for_more(2_000, deadline(Duration::from_secs(60)));
         system.protected_on("h1");
         let blackout = stream.take_longest_gap();

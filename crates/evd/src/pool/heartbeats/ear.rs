@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use ev_core::ids::HostId;
 use ev_core::time::Instant;
-use ev_wire::heartbeat::{Beat, Heartbeat, LOSING, QUICK};
+use ev_wire::heartbeat::{Beat, Heartbeat, LARGE, LOSING, QUICK};
 use tokio::sync::watch;
 
 use super::Path;
@@ -129,6 +129,9 @@ impl Notes {
         let answers = heartbeat.received.is_some_and(|own| self.was_just_sent(path, own, now));
         let Some(heard) = self.heard.get_mut(&(heartbeat.host, path)) else { return };
         let is_valid = answers && heard.life.is_some_and(|(life, _)| life.run == heartbeat.beat.run);
+        if is_valid && heartbeat.path & LARGE != 0 {
+            return heard.quick.note_large();
+        }
         let is_news = is_valid && heard.quick.note(heartbeat.beat, heartbeat.path & LOSING != 0, now);
         if is_news && self.quick_arrivals.len() < QUICK_WAITING_MAX {
             self.quick_arrivals.push((heartbeat.host, now));
@@ -157,7 +160,7 @@ impl Ear {
 
     /// Notes a heartbeat that arrived on `path`. One that is a duplicate, late or played back is no sign of life.
     pub(super) fn note(&self, heartbeat: &Heartbeat, path: Path, now: Instant) {
-        if heartbeat.path & !LOSING == path | QUICK {
+        if heartbeat.path & !(LOSING | LARGE) == path | QUICK {
             return self.with(|notes| notes.note_quick(heartbeat, path, now));
         }
         if heartbeat.path != path {

@@ -8,6 +8,10 @@ use ev_wire::heartbeat::Beat;
 
 /// Between two quick heartbeats on one path.
 pub const INTERVAL: Duration = Duration::from_millis(10);
+/// One of so many is sent a second time, in a packet of the largest size.
+pub(super) const LARGE_EVERY: u64 = 10;
+/// A path has begun to drop large packets when so many small ones have arrived since the last large one. Three are missing then.
+const SMALL_ALONE_MANY: u64 = 3 * LARGE_EVERY + LARGE_EVERY / 2;
 
 /// A path begins to lose packets with this number of short gaps within [`GAPS_WITHIN`].
 const GAPS_MANY: usize = 3;
@@ -24,6 +28,9 @@ pub(super) struct QuickPath {
     last: Option<Beat>,
     /// The newest first.
     gaps: VecDeque<Instant>,
+    /// Heartbeats since the last large one. `None`: no large one is expected. Hosts with different MTUs never get any, although
+    /// TCP works between them. So only the trial of a path can tell that a fault lasts.
+    small_alone: Option<u64>,
     loses_until: Instant,
     other_loses_until: Instant,
 }
@@ -46,7 +53,15 @@ impl QuickPath {
                 self.loses_until = now.after(SOUND_AFTER);
             }
         }
+        self.small_alone = before.and(self.small_alone).map(|count| count + 1);
+        if self.small_alone.take_if(|count| *count >= SMALL_ALONE_MANY).is_some() {
+            self.loses_until = now.after(SOUND_AFTER);
+        }
         true
+    }
+
+    pub(super) fn note_large(&mut self) {
+        self.small_alone = Some(0);
     }
 
     /// Whether packets to this host are lost.
@@ -70,9 +85,16 @@ mod tests {
 
     /// The numbers of the heartbeats with which the path becomes lossy, or sound again.
     fn changes(is_lost: impl Fn(u64) -> bool) -> Vec<u64> {
+        changes_with(is_lost, |_| false)
+    }
+
+    fn changes_with(is_lost: impl Fn(u64) -> bool, is_large_lost: impl Fn(u64) -> bool) -> Vec<u64> {
         let (mut path, mut changes) = (QuickPath::default(), Vec::new());
         for sequence in (1..10_000).filter(|sequence| !is_lost(*sequence)) {
             assert!(path.note(Beat { run: 7, sequence }, false, at(sequence)));
+            if sequence.is_multiple_of(LARGE_EVERY) && !is_large_lost(sequence) {
+                path.note_large();
+            }
             if path.is_lossy(at(sequence)) != (changes.len() % 2 == 1) {
                 changes.push(sequence);
             }
@@ -89,6 +111,13 @@ mod tests {
     fn rare_gaps_and_outages_are_no_loss() {
         assert_eq!(changes(|number| number % 50 == 0), [0; 0]);
         assert_eq!(changes(|number| number % 30 > 18), [0; 0]);
+    }
+
+    #[test]
+    fn three_missing_large_heartbeats_are_a_loss_for_30_s_but_only_where_one_has_arrived() {
+        assert_eq!(changes_with(|_| false, |number| number > 100), [135, 3_135]);
+        assert_eq!(changes_with(|_| false, |number| number % 30 > 0), [0; 0]);
+        assert_eq!(changes_with(|_| false, |_| true), [0; 0]);
     }
 
     #[test]

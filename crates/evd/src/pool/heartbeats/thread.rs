@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use ev_core::ids::HostId;
 use ev_core::time::Instant;
-use ev_wire::heartbeat::{Beat, HEARTBEAT_BYTES_MAX, Heartbeat, HeartbeatError, LOSING, QUICK};
+use ev_wire::heartbeat::{Beat, HEARTBEAT_BYTES_MAX, Heartbeat, HeartbeatError, LARGE, LOSING, QUICK};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::sync::watch;
 
+use super::large::LargeSender;
 use super::{Heart, HeartKeys, INTERVAL, Path, ear, quick};
 use crate::host::clock;
 
@@ -30,6 +31,7 @@ struct End {
     path: Path,
     address: SocketAddr,
     socket: Option<UdpSocket>,
+    large: Option<LargeSender>,
     bind_at: Instant,
     beat: Beat,
     quick_beat: Beat,
@@ -63,7 +65,7 @@ pub(super) fn run(heart: &Heart, worked_at: &watch::Receiver<Instant>) {
     let beat = Beat { run: clock::unix_ns_now(), sequence: 0 };
     let end = |(path, address): (Path, &_)| {
         let address = SocketAddr::new(*address, heart.port);
-        End { path, address, socket: None, bind_at: Instant(0), beat, quick_beat: beat }
+        End { path, address, socket: None, large: None, bind_at: Instant(0), beat, quick_beat: beat }
     };
     let mut ends: Vec<End> = (0..).zip(&heart.addresses).map(end).collect();
     let [mut ordinary, mut quick] = [INTERVAL, quick::INTERVAL].map(|interval| Rhythm { interval, next: clock::now() });
@@ -142,12 +144,27 @@ impl End {
         for host in hosts {
             let losing = if heart.ear.loses_quick(host, self.path, now) { LOSING } else { 0 };
             self.send_to(heart, host, self.path | QUICK | losing, self.quick_beat, heart.ear.newest(host, self.path));
+            if self.quick_beat.sequence.is_multiple_of(quick::LARGE_EVERY) {
+                self.send_large(heart, host);
+            }
         }
     }
 
+    fn send_large(&mut self, heart: &Heart, host: HostId) {
+        self.large = self.large.take().or_else(|| LargeSender::bind(self.address.ip()).ok());
+        if let (Some(large), Some(target)) = (&self.large, self.target(heart, host)) {
+            let (path, received) = (self.path | QUICK | LARGE, heart.ear.newest(host, self.path));
+            let heartbeat = Heartbeat { pool: heart.pool, host: heart.host, path, beat: self.quick_beat, received };
+            let _ = large.send(&heartbeat, &heart.keys.borrow().own, target);
+        }
+    }
+
+    fn target(&self, heart: &Heart, host: HostId) -> Option<SocketAddr> {
+        heart.targets.borrow().get(&host)?.get(usize::from(self.path)).copied()
+    }
+
     fn send_to(&self, heart: &Heart, host: HostId, path: Path, beat: Beat, received: Option<Beat>) {
-        let target = heart.targets.borrow().get(&host).and_then(|all| all.get(usize::from(self.path)).copied());
-        if let (Some(socket), Some(target)) = (&self.socket, target) {
+        if let (Some(socket), Some(target)) = (&self.socket, self.target(heart, host)) {
             let heartbeat = Heartbeat { pool: heart.pool, host: heart.host, path, beat, received };
             let datagram = heartbeat.encode(&heart.keys.borrow().own);
             // A network that is down is what heartbeats are there to find out.
