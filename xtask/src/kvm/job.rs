@@ -6,7 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A job that takes longer hangs, and is ended. This is time outside of the emulated machine.
-const TIME_MAX: &str = "120m";
+const MINUTES_MAX: u32 = 120;
+/// Added for each death that [`KILLS_VARIABLE`] asks for.
+const MINUTES_FOR_KILL: u32 = 5;
+/// Says how many hosts die in turn in a scenario.
+pub const KILLS_VARIABLE: &str = "EVENKEEL_KILLS";
 
 /// A program with its arguments and environment.
 #[derive(Debug)]
@@ -33,8 +37,10 @@ impl Job {
 
     /// A command that ends `program` when it hangs. Ctrl+C reaches the program.
     pub fn with_time_limit(program: impl AsRef<OsStr>) -> Command {
+        let kills: u16 = std::env::var(KILLS_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+        let time_max = format!("{}m", MINUTES_MAX + u32::from(kills) * MINUTES_FOR_KILL);
         let mut command = Command::new("timeout");
-        command.args(["--foreground", "--kill-after=10", TIME_MAX]).arg(program);
+        command.args(["--foreground", "--kill-after=10", &time_max]).arg(program);
         command
     }
 }

@@ -83,7 +83,7 @@ impl Runner {
             ("EV_TEST_PROGRAMS", self.programs.path().to_string_lossy().into_owned()),
             (ev_pace::SLOWNESS_VARIABLE, self.slowness.to_string()),
         ];
-        let passed_on = ["RUST_LOG", "EVENKEEL_KILLS"].into_iter();
+        let passed_on = ["RUST_LOG", job::KILLS_VARIABLE].into_iter();
         environment.extend(passed_on.filter_map(|name| Some((name, std::env::var(name).ok()?))));
         let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
         Ok(Job { folder, program: linked, arguments, working_folder: working_folder.to_owned(), environment })
