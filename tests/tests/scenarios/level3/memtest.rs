@@ -31,7 +31,8 @@ impl Screen {
 
     /// As `h:mm:ss`, so the order of the texts is that of the times.
     fn times(&self) -> Vec<&str> {
-        self.values("Time:").into_iter().filter(|time| time.len() == "0:00:00".len()).collect()
+        let is_time = |word: &&str| word.split(':').map(str::len).eq([1, 2, 2]);
+        self.values("Time:").into_iter().filter(is_time).collect()
     }
 
     fn patterns(&self) -> usize {
@@ -43,7 +44,9 @@ impl Screen {
 
 pub fn continues_through_takeovers(lab: &TestLab, accelerator: Option<&str>) {
     let kernel = memtest().display().to_string();
-    let arguments = ["vm-create", "memtest", "--memory", "32", "--disk", "16M", "--kernel", &kernel, "--append"];
+    // Its last test sleeps for minutes. With little memory, a fast guest gets there before the second takeover.
+    let memory = if accelerator.is_some() { "256" } else { "32" };
+    let arguments = ["vm-create", "memtest", "--memory", memory, "--disk", "16M", "--kernel", &kernel, "--append"];
     let arguments = [&arguments[..], &["console=ttyS0,115200 nobench nosm nopause"]].concat();
     let arguments: Vec<String> = arguments.into_iter().map(str::to_owned).collect();
     let system = System::unprotected(lab, Pool::create(lab), "memtest", &arguments);
