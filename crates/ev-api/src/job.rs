@@ -48,6 +48,21 @@ pub struct JobView {
     /// A person has cancelled it. If its work was nearly complete, it can still have succeeded.
     #[serde(default)]
     pub is_cancelled: bool,
+    /// Absent: the job is under way, or has made no VM, files or report.
+    #[serde(default)]
+    pub result: Option<JobResult>,
+}
+
+/// What a job has made.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct JobResult {
+    /// The name that the new VM got.
+    pub new_vm: Option<String>,
+    /// Until this time, `GET /v1/backup-files/{job}` has the files.
+    pub files_until: Option<Timestamp>,
+    /// The pool has the report of the drill with the job's number.
+    pub has_report: bool,
 }
 
 /// How far a job is.

@@ -78,6 +78,8 @@ pub enum Step {
     ReplicaGrown,
     /// The guest was told the new size; the job does not know.
     GrowthShown,
+    /// The pool master has found an open job. If this step is armed, the job fails, and the program continues: see [`takes`].
+    JobFails,
 }
 
 impl Step {

@@ -8,11 +8,10 @@ use uuid::Uuid;
 
 use crate::app::App;
 use crate::host::clock::unix_ms_now;
+use crate::ops::backups::FILES_KEPT_MS;
 use crate::pool::member::Member;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Files from a backup can be downloaded for this time.
-const KEPT_MS: u64 = 3_600_000;
 
 pub async fn sweep(app: Arc<App>, member: Arc<Member>) {
     loop {
@@ -24,8 +23,9 @@ pub async fn sweep(app: Arc<App>, member: Arc<Member>) {
 
 fn is_needed(state: &PoolState, scope: Uuid) -> bool {
     let (_, number) = scope.as_u64_pair();
-    let needs =
-        |job: &Job| job.end.as_ref().is_none_or(|end| end.is_done && unix_ms_now().abs_diff(end.unix_ms) < KEPT_MS);
+    let needs = |job: &Job| {
+        job.end.as_ref().is_none_or(|end| end.is_done && unix_ms_now().abs_diff(end.unix_ms) < FILES_KEPT_MS)
+    };
     // This host may not know the job yet.
     number >= state.next_job || state.jobs.get(&number).is_some_and(needs)
 }

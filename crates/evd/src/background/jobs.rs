@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ev_core::jobs::Look;
 use ev_core::pool::{Author, Command, Job};
+use ev_failpoint::{Step, takes};
 use tokio::task::JoinSet;
 
 use crate::app::App;
@@ -34,6 +35,10 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
         let state = member.state();
         begun.retain(|number| state.jobs.get(number).is_some_and(|job| job.end.is_none()));
         for (number, job) in state.open_jobs() {
+            if takes(Step::JobFails) {
+                note(&member, number, false, format!("a test has ended job {number}")).await;
+                continue;
+            }
             if !job.is_begun && begun.insert(number) {
                 work.spawn(do_part(Arc::clone(&app), Arc::clone(&member), number, job.clone()));
             }

@@ -35,6 +35,8 @@ use crate::errors::refuse;
 use crate::host::clock::timestamp;
 use crate::pool::refusals;
 
+/// Files from a backup can be downloaded for this time.
+pub const FILES_KEPT_MS: u64 = 3_600_000;
 /// An id with fewer digits is more likely a typing error.
 const ID_DIGITS_MIN: usize = 4;
 /// The request that adds a target waits this long for its list. Then it answers with the job.

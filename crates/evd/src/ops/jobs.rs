@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ev_api::job::{JobProgress, JobState, JobView};
+use ev_api::job::{JobProgress, JobResult, JobState, JobView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::{Action, Scope, may};
@@ -180,5 +180,23 @@ fn job_view(call: &Call, state: &PoolState, number: u64, job: &Job) -> JobView {
         can_be_cancelled: job.end.is_none() && !job.is_cancelled && job.kind.can_be_cancelled(),
         is_cancelled: job.is_cancelled,
         replaced_by: job.end.as_ref().and_then(|end| end.replaced_by),
+        result: result_of(state, number, job),
+    }
+}
+
+fn result_of(state: &PoolState, number: u64, job: &Job) -> Option<JobResult> {
+    if state.drills.records.contains_key(&number) {
+        return Some(JobResult { has_report: true, ..JobResult::default() });
+    }
+    let end = job.end.as_ref().filter(|end| end.is_done)?;
+    match &job.kind {
+        JobKind::CloneSnapshot { name, .. } | JobKind::BackupWork { work: BackupWork::NewVm { name, .. }, .. } => {
+            Some(JobResult { new_vm: Some(name.clone()), ..JobResult::default() })
+        }
+        JobKind::BackupWork { work: BackupWork::Files { .. }, .. } => {
+            let files_until = Some(timestamp(end.unix_ms + backups::FILES_KEPT_MS));
+            Some(JobResult { files_until, ..JobResult::default() })
+        }
+        _ => None,
     }
 }
