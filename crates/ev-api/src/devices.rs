@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::library::LibraryView;
-use crate::vm::CdView;
+use crate::vm::{CdTime, CdView};
 
 /// What kind of network adapter a guest sees. Windows comes with a driver for that of Intel, and Windows XP for that of Realtek.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -66,6 +66,9 @@ pub struct DevicesChange {
     /// Absent: as it is.
     #[serde(default)]
     pub driver_cd: Option<CdView>,
+    /// When a running guest gets `driver_cd`. Absent: now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub driver_cd_when: Option<CdTime>,
     /// Absent: as it is. The guest boots only if it has a driver for the new controller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_bus: Option<DiskBus>,

@@ -21,6 +21,7 @@ pub mod history;
 pub mod host;
 pub mod inside;
 pub mod job;
+pub mod keys;
 pub mod library;
 pub mod licence;
 pub mod lines;

@@ -21,6 +21,7 @@ use crate::hardware::{DeviceChoice, DiskAdd, DiskGrow, NicAdd, VmChange};
 use crate::history::{HistoryPart, HistoryView, HostHistoryView};
 use crate::host::{HostRemove, HostView};
 use crate::job::JobView;
+use crate::keys::{KeysSend, KeysSent};
 use crate::library::{ImageHome, ImageUpload, ImageView, LibraryUpload, LibraryView, OnHost, UploadView};
 use crate::licence::{Licence, LicenceView};
 use crate::maintenance::{MaintenanceBegin, MaintenanceEnd, MaintenancePlan};
@@ -261,9 +262,9 @@ crate::routes! { documented
     ShowMeasurement: Get "/v1/vms/{vm}/measurement" [vm] -> MeasurementView, See, Vm, Master;
     /// Starts a VM, shuts it down or restarts it.
     ChangePower: Put "/v1/vms/{vm}/desired" [vm] (change: DesiredChange) -> Done, Operate, Vm, Master;
-    /// Changes the CD in a VM's drive, from its next start on.
+    /// Changes the CD in a VM's drive, also while it runs.
     ChangeCd: Put "/v1/vms/{vm}/cd" [vm] (change: CdChange) -> Done, Administer, Vm, Master;
-    /// Gives a VM network adapters of another kind, or another CD with drivers, from its next start on.
+    /// Gives a VM another CD with drivers, or other kinds of devices from its next start on.
     ChangeDevices: Put "/v1/vms/{vm}/devices" [vm] (change: DevicesChange) -> Done, Administer, Vm, Master;
     /// Changes the name, the processors, the memory or the start order of a VM.
     ChangeVm: Put "/v1/vms/{vm}" [vm] (change: VmChange) -> Done, Administer, Vm, Master;
@@ -281,6 +282,8 @@ crate::routes! { documented
     OpenConsole: Connect "/v1/vms/{vm}/console" [vm] -> Nothing, Operate, Vm, Master;
     /// Connects to the screen of a VM, which speaks VNC. Browsers use a WebSocket.
     OpenScreen: Connect "/v1/vms/{vm}/screen" [vm] -> Nothing, Operate, Vm, Master;
+    /// Types a text on the keyboard of a VM, or presses keys such as Ctrl+Alt+Del.
+    SendKeys: Post "/v1/vms/{vm}/keys" [vm] (keys: KeysSend) -> KeysSent, Operate, Vm, Master;
     /// Lists deleted VMs whose disks are kept.
     ListDeletedVms: Get "/v1/deleted-vms" -> Vec<DeletedVmView>, See, Pool, Master;
     /// Removes the disks of a deleted VM for good.

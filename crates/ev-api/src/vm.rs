@@ -107,12 +107,25 @@ pub struct VmCreate {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum CdView {
-    /// There is no drive.
+    /// There is no CD.
     None,
     Iso(LibraryView),
 }
 
-/// Another CD, from the VM's next start on.
+/// When a running guest gets another CD. The VM has that CD after its next start in each case.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum CdTime {
+    /// Now, unless the guest keeps its drive locked.
+    #[default]
+    Now,
+    /// Now, also if the guest uses its CD.
+    Forced,
+    /// Not before the next start.
+    NextStart,
+}
+
+/// Another CD.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CdChange {
     /// Absent: as it is.
@@ -121,6 +134,9 @@ pub struct CdChange {
     /// The next start boots from the CD-ROM, and those after it from the disk again.
     #[serde(default)]
     pub boot_once: bool,
+    /// Absent: now. A CD with `boot_once` always waits for the next start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when: Option<CdTime>,
 }
 
 /// How a VM is to be protected.

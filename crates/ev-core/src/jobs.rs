@@ -13,7 +13,7 @@ pub use snapshots::taken as snapshot_taken;
 
 use crate::authority::{Origin, Power};
 use crate::ids::{DiskId, Generation, HostId};
-use crate::pool::{AlertKind, Job, JobKind, PoolState, needs_host};
+use crate::pool::{AlertKind, DeviceWork, Job, JobKind, PoolState, needs_host};
 use crate::report::{AmReport, Comparison, GuestState, Level3State, MemoryProgress};
 use crate::vm::{Desired, Level, Vm};
 
@@ -126,6 +126,9 @@ pub fn look(job: &Job, state: &PoolState, reports: &Reports, now_unix_ms: u64) -
         JobKind::ExportSnapshot { host, .. } => under_way(&format!("{} exports the disks", name(*host))),
         JobKind::BackupWork { .. } if job.is_begun => snapshots::reverted(job, vm, "the backup"),
         JobKind::Backup { .. } | JobKind::BackupWork { .. } => under_way(WITH_TARGET),
+        JobKind::ChangeDevice { change: DeviceWork::ChangeCd { cd: Some(_), .. } } => {
+            under_way("the hosts fetch the CD and insert it")
+        }
         JobKind::ChangeDevice { .. } => under_way("the hosts and the guest change the device"),
     }
 }

@@ -31,5 +31,5 @@ pub mod votes;
 
 pub use ev_engines::{checkpoint, detour, flushes, mirror, pulse};
 pub use ev_types::{
-    address_filter, authority, features, ids, replica_place, report, size, time, tolerant, troubles, vm,
+    address_filter, authority, features, ids, input, replica_place, report, size, time, tolerant, troubles, vm,
 };

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 ///   further devices, moves that keep both replicas good, the change of a machine type, alerts of drives, and upgrades of the pool.
 /// - 10 (2026-12): listings of backup targets as jobs, jobs that can be cancelled, restores over lost disks, the protection of backups
 ///   against a stolen token, drives that are known under any path, takeovers of guests that have not shut down, last hosts without a lease,
-///   events that name their job, alerts of clocks, and filters of addresses.
+///   events that name their job, alerts of clocks, filters of addresses, and CDs and keys for running guests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -81,6 +81,10 @@ impl FeatureLevel {
     pub const CLOCK_ALERTS: Self = Self(10);
     /// A network drops frames with forged addresses.
     pub const ADDRESS_FILTERS: Self = Self(10);
+    /// A running guest gets another CD.
+    pub const CD_CHANGES: Self = Self(10);
+    /// An Availability Manager presses keys of its guest. No command needs this level.
+    pub const INPUT: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

@@ -9,6 +9,7 @@ pub mod authority;
 pub mod continuation;
 pub mod features;
 pub mod ids;
+pub mod input;
 pub mod keys;
 pub mod lease;
 pub mod names;

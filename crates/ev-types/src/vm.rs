@@ -1,11 +1,13 @@
 //! What a VM is: its hardware as configured, its level, where it lives, what it is wished to do.
 
+mod cds;
 mod devices;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub use cds::{CdDrive, Trays};
 pub use devices::{Bus, DISKS_MAX, Device, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk};
 
 use crate::authority::{Authority, Power};
@@ -199,6 +201,8 @@ pub struct Devices {
     pub has_timers: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub extras: Extras,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trays: Trays,
 }
 
 impl Devices {
@@ -276,7 +280,9 @@ impl VmConfig {
     /// The feature level that a member needs to know all of it.
     #[must_use]
     pub fn needs(&self) -> FeatureLevel {
-        if self.devices.are_extra() {
+        if self.devices.trays != Trays::None {
+            FeatureLevel::CD_CHANGES
+        } else if self.devices.are_extra() {
             FeatureLevel::EXTRA_DEVICES
         } else if self.devices.has_offloads {
             FeatureLevel::OFFLOADS

@@ -26,10 +26,11 @@ use std::time::Duration;
 
 use ev_ram::prepare::OtherBlocks;
 use ev_types::processor;
-use ev_types::vm::{DiskBus, GuestSystem};
+use ev_types::vm::{CdDrive, DiskBus, GuestSystem};
 use serde_json::{Value, json};
 
 use crate::accelerator::Accelerator;
+use crate::cds;
 use crate::qemu::{Qemu, machine_version};
 use crate::spec::{BootSource, CHECKPOINT_SOCKET, GuestSpec, SAVE_SOCKET, StartState};
 
@@ -311,16 +312,7 @@ fn boot(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
         };
         arguments.json("-blockdev", &variables);
     }
-    if let Some(iso) = files.iso {
-        let file = add_fd(arguments, iso, ISO_SET);
-        let is_first = matches!(spec.boot, BootSource::IsoFirst(_));
-        let index = if is_first { CD_FIRST_BOOT_INDEX } else { CD_BOOT_INDEX };
-        devices::add_cd(arguments, spec, &file, "iso", 0, Some(index));
-    }
-    if let Some(cd) = files.driver_cd {
-        let file = add_fd(arguments, cd, DRIVER_CD_SET);
-        devices::add_cd(arguments, spec, &file, "driver-cd", 1, None);
-    }
+    cd_drives(arguments, spec, files);
     if let Some(kernel) = &files.kernel {
         arguments.option("-kernel", kernel);
     }
@@ -332,9 +324,51 @@ fn boot(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
     }
 }
 
+fn cd_drives(arguments: &mut Arguments, spec: &GuestSpec, files: &OpenFiles) {
+    let (iso, boot_index) = match &spec.boot {
+        BootSource::IsoFirst(iso) => (Some(iso), CD_FIRST_BOOT_INDEX),
+        BootSource::Iso(iso) => (Some(iso), CD_BOOT_INDEX),
+        BootSource::Disk | BootSource::Kernel { .. } => (None, CD_BOOT_INDEX),
+    };
+    let first = (CdDrive::First, files.iso, iso, "iso");
+    for (drive, fd, path, fixed_node) in
+        [first, (CdDrive::Second, files.driver_cd, spec.driver_cd.as_ref(), "driver-cd")]
+    {
+        let (has_tray, mut device) = (spec.trays.contains(&drive), json!({"driver": "ide-cd"}));
+        if let Some(fd) = fd {
+            let node = path.filter(|_| has_tray).map_or_else(|| fixed_node.to_owned(), |path| cds::node(drive, path));
+            let file = add_fd(arguments, fd, set_of_cd(drive));
+            arguments.json("-blockdev", &json!({"driver": "raw", "node-name": node, "read-only": true, "file": file}));
+            device["drive"] = json!(node);
+            // Firmware looks only into a drive with a boot index.
+            if drive == CdDrive::First {
+                device["bootindex"] = json!(boot_index);
+            }
+        }
+        if has_tray {
+            device["id"] = json!(cds::device(drive));
+        }
+        if has_tray || fd.is_some() {
+            devices::add_cd_drive(arguments, spec, drive, device);
+        }
+    }
+}
+
+/// The set of descriptors with the CD that a guest is started with.
+pub(crate) fn set_of_cd(drive: CdDrive) -> u32 {
+    match drive {
+        CdDrive::First => ISO_SET,
+        CdDrive::Second => DRIVER_CD_SET,
+    }
+}
+
 /// Hands over an inherited descriptor, and names the file behind it for `-blockdev`.
 fn add_fd(arguments: &mut Arguments, fd: i32, set: u32) -> Value {
     arguments.option("-add-fd", format!("fd={fd},set={set}"));
+    file_in_set(set.into())
+}
+
+pub(crate) fn file_in_set(set: u64) -> Value {
     json!({"driver": "file", "filename": format!("/dev/fdset/{set}"), "locking": "off"})
 }
 

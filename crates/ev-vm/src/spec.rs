@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use ev_types::ids::MacAddress;
 use ev_types::vm::{
-    Boot, Bus, DiskBus, DiskConfig, Extras, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, Level, NicConfig, NicModel, Vm,
+    Boot, Bus, CdDrive, DiskBus, DiskConfig, Extras, FIRMWARE_DISK_PLACE, Firmware, GuestSystem, Level, NicConfig,
+    NicModel, Vm,
 };
 use uuid::Uuid;
 
@@ -264,6 +265,8 @@ pub struct GuestSpec {
     pub extras: Extras,
     /// The CD-ROM image in a second drive, from which it never boots.
     pub driver_cd: Option<PathBuf>,
+    /// The drives that can get another CD while it runs. It has them also without a CD.
+    pub trays: Vec<CdDrive>,
     /// Whether a guest agent finds a port.
     pub agent_port: bool,
     /// Whether it is at Level 3 from its start. Short pauses then count more than the speed of its disks.
@@ -333,6 +336,7 @@ impl GuestSpec {
             has_timers: config.devices.has_timers,
             extras: config.devices.extras,
             driver_cd: config.devices.driver_cd.as_ref().map(|cd| paths.library(&cd.blake3)),
+            trays: CdDrive::BOTH.into_iter().filter(|drive| config.has_tray(*drive)).collect(),
             agent_port: config.agent_port,
             is_paused_often: vm.level == Level::System,
             start: StartState::Running,

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 
 use ev_types::features::FeatureLevel;
 use ev_types::ids::{DiskId, Generation, HostId, MemberId, PoolId, SnapshotId, VmId};
+use ev_types::input::{Burst, InputEvent, Position};
 use ev_types::keys::KnownMembers;
 use ev_types::report::AmReport;
-use ev_types::vm::{Device, DiskConfig, Vm};
+use ev_types::vm::{CdDrive, Device, DiskConfig, LibraryFile, Vm};
 use serde::{Deserialize, Serialize};
 
 /// `am.json` in the VM's state folder: all that an AM needs to start without asking anyone. `evd` replaces it
@@ -196,7 +197,7 @@ pub struct Measured {
     pub disk_bytes_per_s: u64,
 }
 
-/// What an AM does with a disk or NIC of its VM. Each order can be given again.
+/// What an AM does with a device of its VM. Each order except `Input` can be given again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeviceOrder {
     /// Make an empty replica of a disk that the VM is about to get. Each of its hosts makes one.
@@ -209,6 +210,30 @@ pub enum DeviceOrder {
     Extend { disk: DiskId, size_bytes: u64 },
     /// Tell the running guest that a disk has this size in the pool state.
     ShowSize { disk: DiskId, size_bytes: u64 },
+    /// From feature level 10.
+    Cd(CdOrder),
+    /// From feature level 10.
+    Input(InputOrder),
+}
+
+/// A step of the job that changes a CD. The change itself follows the VM's record.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CdOrder {
+    /// Done when this host's library has the file.
+    Find(LibraryFile),
+    /// Ask the guest to unlock the drive. Done when it has.
+    Release(CdDrive),
+    /// Close the tray as soon as it has this CD, or none.
+    Close(CdDrive, Option<LibraryFile>),
+}
+
+/// Keys and buttons for the guest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InputOrder {
+    /// As fast as the guest reads them.
+    Type(Vec<Burst>),
+    /// What a person does at the screen right now.
+    Pass { event: InputEvent, at: Option<Position> },
 }
 
 /// Answers of an AM.

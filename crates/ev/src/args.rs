@@ -27,7 +27,7 @@ pub use backup_targets::{BackupAccessArgs, BackupTargetCommand};
 pub use backups::BackupCommand;
 pub use certificates::CertificateCommand;
 use clap::{Args, Parser, Subcommand, ValueEnum};
-pub use devices::{DeviceCommand, When};
+pub use devices::{DeviceCommand, KeysArgs, When};
 pub use drill::{DrillArgs, DrillCommand};
 use ev_api::storage::HostPath;
 use ev_receivers::{PoolNotifyWay, SnmpSecretArgs};

@@ -18,6 +18,7 @@ mod host;
 mod import;
 mod import_plan;
 mod job;
+mod keys;
 mod licence;
 mod maintenance;
 mod measure;

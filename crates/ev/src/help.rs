@@ -12,7 +12,7 @@ use crate::args::Arguments;
 const GROUPS: [(&str, &str); 15] = [
     (
         "Everyday",
-        "pool-show top alert-list vm-list vm-show vm-create vm-import vm-protect vm-start vm-shutdown vm-console \
+        "pool-show top alert-list vm-list vm-show vm-create vm-import vm-protect vm-start vm-shutdown vm-console vm-keys \
          vm-snapshot",
     ),
     (

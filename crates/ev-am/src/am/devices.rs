@@ -213,7 +213,7 @@ pub(super) fn difference(vm: &Vm, spec: &GuestSpec, devices: &BTreeSet<String>) 
 }
 
 /// Whether the checkpoints' task has heard of the change, and has no session.
-fn is_without_session(guest: &RunningGuest, why: &str) -> bool {
+pub(super) fn is_without_session(guest: &RunningGuest, why: &str) -> bool {
     let state = guest.level3.as_ref().map(|active| active.report().state);
     matches!(state, Some(Level3State::Simplex(told)) if told == why)
 }
@@ -234,6 +234,8 @@ impl Am {
             }
             DeviceOrder::Extend { disk, size_bytes } => return self.extend_disk(disk, size_bytes, answer),
             DeviceOrder::ShowSize { disk, size_bytes } => return self.show_size(disk, size_bytes, answer),
+            DeviceOrder::Cd(order) => return self.on_cd(order, answer),
+            DeviceOrder::Input(order) => return self.on_input(order, answer),
             DeviceOrder::Plug { device, since } => self.change_device(Wish::Plug, device, since),
             DeviceOrder::Unplug { device, since } => self.change_device(Wish::Unplug, device, since),
         };

@@ -149,7 +149,7 @@ impl Am {
         if self.is_measuring() {
             return Wish::No(Obstacle::Measuring);
         }
-        if let Some(why) = self.devices.forbid_checkpoints() {
+        if let Some(why) = self.devices.forbid_checkpoints().or_else(|| self.part.guest()?.cds.forbid_checkpoints()) {
             return Wish::No(Obstacle::DeviceChange(why.to_owned()));
         }
         if !self.vm().sends_memory() {

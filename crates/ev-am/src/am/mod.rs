@@ -8,12 +8,14 @@
 //! an [`Event`].
 
 mod apply;
+mod cds;
 mod device_list;
 mod devices;
 mod disk_failure;
 mod events;
 mod grow;
 mod halted;
+mod input;
 mod kept_record;
 mod last_host;
 mod lease;
@@ -179,6 +181,7 @@ impl Am {
         let stay = self.apply(actions).await;
         self.settle_device();
         self.settle_device_list();
+        self.settle_cds();
         self.settle_measurement();
         self.settle_level3();
         self.show_life();

@@ -19,6 +19,7 @@ use ev_net::OutputHold;
 use ev_vm::Guest;
 use tokio::sync::oneshot;
 
+use super::cds::Cds;
 use crate::checkpoint::active::{Active, Measurement, Origin, Wish};
 use crate::checkpoint::waiting::{TakenOver, Waiting};
 use crate::guest::GuestTask;
@@ -53,6 +54,7 @@ pub(super) struct RunningGuest {
     /// The version of that QEMU.
     pub(super) version: Arc<OnceLock<String>>,
     pub(super) nics: Nics,
+    pub(super) cds: Cds,
     /// Level 3's output commit.
     pub(super) hold: Arc<OutputHold>,
     pub(super) level3: Option<Active>,
@@ -73,6 +75,7 @@ impl RunningGuest {
         Self {
             task,
             qemu: None,
+            cds: Cds::default(),
             version: Arc::default(),
             nics,
             hold,

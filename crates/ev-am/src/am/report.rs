@@ -33,6 +33,7 @@ impl Am {
         troubles.extend(self.halt_in_words());
         if let Some(guest) = self.part.guest() {
             troubles.extend(guest.nics.troubles());
+            troubles.extend(guest.cds.trouble());
             troubles.extend(guest.level3.iter().flat_map(|level3| level3.troubles()));
             if self.vm().config.devices.extras.tpm && ev_vm::tpm::has_failed(&self.guest_paths()) {
                 troubles.push(

@@ -103,7 +103,7 @@ pub async fn prepare(
     let pid = waiting.guest().pid();
     ev_priority::lower_processors(pid);
     ev_priority::memory::set_worth(pid, ev_priority::memory::Worth::ProtectedGuest);
-    let devices = match waiting.guest().devices().await {
+    let devices = match waiting.guest().devices_and_cds().await {
         Ok(devices) => devices,
         Err(error) => {
             end(waiting.guest()).await;

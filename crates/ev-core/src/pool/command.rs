@@ -39,7 +39,7 @@ use crate::authority::{Authority, AuthorityChange};
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, ImageId, MemberId, NetworkId, SnapshotId, VmId};
 use crate::tolerant::or_default;
-use crate::vm::{Boot, Desired, Devices, DiskConfig, Level, VmConfig};
+use crate::vm::{Boot, Desired, Devices, DiskConfig, Level, Trays, VmConfig};
 
 /// A command, who asked for it, and when the pool master proposed it: one entry of the replicated log. Applying it records what has changed
 /// as an event, so none can be lost.
@@ -541,6 +541,7 @@ impl Command {
         match self {
             Self::VmCreate { config, .. } => config.needs(),
             Self::VmCreateWhole { vm } => vm.config.needs().max(FeatureLevel::FLOOR),
+            Self::VmDevices { devices, .. } if devices.trays != Trays::None => FeatureLevel::CD_CHANGES,
             Self::VmDevices { devices, .. } if devices.are_extra() => FeatureLevel::EXTRA_DEVICES,
             Self::Snapshot { change, .. } => change.needs(),
             Self::Backups { change, .. } => change.needs(),

@@ -15,7 +15,7 @@ use super::state::PoolState;
 use super::vms::snapshots::SnapshotChange;
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, ImageId, SnapshotId, VmId};
-use crate::vm::{Device, DiskConfig, DiskFormat, NicConfig};
+use crate::vm::{CdDrive, Device, DiskConfig, DiskFormat, LibraryFile, NicConfig};
 
 /// Most jobs that are kept. The oldest that has ended makes room for one more.
 pub const JOBS_MAX: usize = 2_000;
@@ -147,6 +147,9 @@ pub enum DeviceWork {
     Remove { device: Device, number: usize },
     #[display("grow disk {number}")]
     GrowDisk { disk: DiskId, number: usize, size_bytes: u64 },
+    /// `is_forced`: also if the guest has locked the drive.
+    #[display("{} the {}", if cd.is_some() { "change" } else { "eject" }, drive.holds())]
+    ChangeCd { drive: CdDrive, cd: Option<LibraryFile>, is_forced: bool },
 }
 
 /// When a running guest gets a device.
@@ -167,6 +170,7 @@ impl JobKind {
             Self::UpgradePool => FeatureLevel::UPGRADES,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::ChangeDevice { change: DeviceWork::GrowDisk { .. } } => FeatureLevel::GROWING_DISKS,
+            Self::ChangeDevice { change: DeviceWork::ChangeCd { .. } } => FeatureLevel::CD_CHANGES,
             Self::Start
             | Self::ShutDown
             | Self::ForceOff

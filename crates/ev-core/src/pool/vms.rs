@@ -17,6 +17,7 @@ pub(super) mod hardware;
 
 pub(super) mod growth;
 
+mod cds;
 mod extras;
 
 use std::collections::{BTreeMap, BTreeSet};

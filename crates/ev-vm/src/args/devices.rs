@@ -1,6 +1,6 @@
 //! Disks, CD-ROM drives, network adapters and the pointer: which ones a guest has, and where they are on its buses.
 
-use ev_types::vm::{Bus, DISKS_MAX, DiskBus, IDE_DISKS_MAX, NICS_MAX, NicModel};
+use ev_types::vm::{Bus, CdDrive, DISKS_MAX, DiskBus, IDE_DISKS_MAX, NICS_MAX, NicModel};
 use serde_json::{Value, json};
 
 use super::{Arguments, DISK_BOOT_INDEX, disk_node, empty_node, nbd_node, nic_name, slot};
@@ -61,16 +61,9 @@ fn on_ide((channel, unit): (u8, u8)) -> Value {
     json!({"bus": format!("ide.{channel}"), "unit": unit})
 }
 
-/// A CD-ROM drive at a port of the chipset. Firmware looks into it only if it has a boot index.
-pub(super) fn add_cd(
-    arguments: &mut Arguments,
-    spec: &GuestSpec,
-    file: &Value,
-    node: &str,
-    port: usize,
-    boot_index: Option<u32>,
-) {
-    arguments.json("-blockdev", &json!({"driver": "raw", "node-name": node, "read-only": true, "file": file}));
+/// A CD-ROM drive at a port of the chipset.
+pub(super) fn add_cd_drive(arguments: &mut Arguments, spec: &GuestSpec, drive: CdDrive, device: Value) {
+    let port = usize::from(drive == CdDrive::Second);
     let free = (0..IDE_DISKS_MAX).rfind(|place| spec.disks.iter().all(|disk| disk.place != *place));
     let address = match (spec.has_old_chipset(), port, free) {
         (false, ..) => json!({"bus": format!("ide.{port}")}),
@@ -82,8 +75,7 @@ pub(super) fn add_cd(
             json!({"bus": "cds.0"})
         }
     };
-    let drive = with(json!({"driver": "ide-cd", "drive": node}), address);
-    arguments.json("-device", &with(drive, boot_index.map_or(Value::Null, |index| json!({ "bootindex": index }))));
+    arguments.json("-device", &with(device, address));
 }
 
 pub(super) fn add_bridge(arguments: &mut Arguments, spec: &GuestSpec) {

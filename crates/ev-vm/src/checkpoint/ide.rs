@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use super::capture::PAUSE_TIME_MAX;
-use crate::qmp::{DirectQmp, QmpError};
+use crate::qmp::{DirectQmp, QmpError, port};
 
 /// The alternate status of both channels. Reading it changes nothing.
 const STATUS_PORTS: [u16; 2] = [0x3f6, 0x376];
@@ -44,11 +44,8 @@ impl Channels {
     }
 }
 
-/// The answer is like `portb[0x03f6] = 0x50`.
-fn read_port(qmp: &mut DirectQmp, port: u16) -> Result<u8, QmpError> {
-    let answer = qmp.run("human-monitor-command", json!({ "command-line": format!("i /b {port}") }), PAUSE_TIME_MAX)?;
-    let (_, digits) = answer.as_str().and_then(|text| text.split_once("= 0x")).ok_or(QmpError::Protocol)?;
-    u8::from_str_radix(digits.trim(), 16).map_err(|_| QmpError::Protocol)
+fn read_port(qmp: &mut DirectQmp, number: u16) -> Result<u8, QmpError> {
+    port::value(&qmp.run(port::COMMAND, port::question(number), PAUSE_TIME_MAX)?)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod connection;
 mod direct;
 mod message;
+pub(crate) mod port;
 
 use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
@@ -203,12 +204,17 @@ impl Qmp {
         wait_for(answer, deadline, COMMAND_TIME_MAX, "getfd").await.map(drop)
     }
 
-    /// Has QEMU write its screen as PNG into a file that is open for writing only.
-    pub(crate) async fn write_screen(&self, file: OwnedFd) -> Result<(), QmpError> {
+    /// Returns the number of the new set, which QEMU opens as `/dev/fdset/NUMBER`.
+    pub(crate) async fn add_fd(&self, file: OwnedFd) -> Result<u64, QmpError> {
         let deadline = Instant::now() + COMMAND_TIME_MAX;
         let answer = self.ask(deadline, "add-fd", serde_json::json!({}), Some(file)).await;
         let added = wait_for(answer, deadline, COMMAND_TIME_MAX, "add-fd").await?;
-        let name = format!("/dev/fdset/{}", added["fdset-id"]);
+        added["fdset-id"].as_u64().ok_or(QmpError::Protocol)
+    }
+
+    /// Has QEMU write its screen as PNG into a file that is open for writing only.
+    pub(crate) async fn write_screen(&self, file: OwnedFd) -> Result<(), QmpError> {
+        let name = format!("/dev/fdset/{}", self.add_fd(file).await?);
         self.execute("screendump", serde_json::json!({"filename": name, "format": "png"})).await.map(drop)
     }
 

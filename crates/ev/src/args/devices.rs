@@ -1,4 +1,4 @@
-//! The commands for disks and network adapters of an existing VM.
+//! The commands for the disks, network adapters and keyboard of an existing VM.
 
 use clap::{Args, Subcommand};
 use ev_api::storage::HostPath;
@@ -8,6 +8,8 @@ use super::values::size;
 
 #[derive(Debug, Subcommand)]
 pub enum DeviceCommand {
+    /// Press keys such as Ctrl+Alt+Del in a VM, or type a text
+    VmKeys(KeysArgs),
     /// Add a disk to a VM, also while it runs
     #[command(
         name = "disk-add",
@@ -117,4 +119,25 @@ pub struct When {
     /// Make the change at the next start of the VM, not while it runs
     #[arg(long)]
     pub at_next_start: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  ev vm-keys win01 ctrl+alt+del
+  ev vm-keys db01 --text 'ip address' enter
+  ev vm-keys win01 --layout de --text - < password.txt
+
+The text is typed first. A line break in it is the key Enter.")]
+pub struct KeysArgs {
+    /// Name of the VM
+    pub vm: String,
+    /// Keys or their combinations, such as f8 or ctrl+alt+del
+    #[arg(required_unless_present = "text")]
+    pub keys: Vec<String>,
+    /// Up to 1,000 characters; `-` reads them from standard input
+    #[arg(long, allow_hyphen_values = true)]
+    pub text: Option<String>,
+    /// The keyboard layout that is set in the guest: us (the default), gb, de or fr
+    #[arg(long)]
+    pub layout: Option<String>,
 }

@@ -93,7 +93,8 @@ pub struct VmImportArgs {
   ev vm-set win01 --nic virtio
   ev vm-set web01 --label shop --label web
 
-A new name, labels and start order take effect at once. Everything else changes at the next start of the VM.
+A new name, labels, start order and CD take effect at once. Everything else changes at the next start of the VM.
+So does a CD that the guest keeps locked: the command then says so, and still succeeds.
 
 A VM boots from its first disk. It boots from its CD-ROM only while that disk has nothing to boot, or
 after `--boot-cd-once`. If a BIOS VM stops with a blank screen because its disk was partitioned but
@@ -123,15 +124,21 @@ pub struct VmSetArgs {
     /// VMs with a lower number start earlier
     #[arg(long, value_name = "NUMBER")]
     pub start_order: Option<u32>,
-    /// Put this CD-ROM image into its drive, or remove the drive
+    /// Put this CD-ROM image into its drive, or eject the CD
     #[arg(long, value_name = "none|FILE")]
     pub cd: Option<PathBuf>,
     /// Boot from the CD-ROM at the next start only
     #[arg(long)]
     pub boot_cd_once: bool,
-    /// Put this CD-ROM image with drivers into a second drive, or remove that drive
+    /// Put this CD-ROM image with drivers into a second drive, or eject that CD
     #[arg(long, value_name = "none|FILE")]
     pub driver_cd: Option<PathBuf>,
+    /// Change the CD also if the guest uses it
+    #[arg(long, conflicts_with_all = ["at_next_start", "boot_cd_once"])]
+    pub force_eject: bool,
+    /// Let the running guest keep its CDs
+    #[arg(long)]
+    pub at_next_start: bool,
     /// Kind of its network adapters. After a change, set the fixed IP addresses in Windows again
     #[arg(long, value_name = "KIND")]
     pub nic: Option<NicArg>,

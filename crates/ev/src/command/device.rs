@@ -15,6 +15,7 @@ use crate::exit::Failure;
 pub async fn run(client: &Client, format: Format, command: DeviceCommand) -> Result<(), Failure> {
     let choice = |number, When { at_next_start }| DeviceChoice { number, at_next_start };
     let done = match command {
+        DeviceCommand::VmKeys(arguments) => return super::keys::send(client, arguments).await,
         DeviceCommand::DiskAdd { vm, size, existing, places, when: When { at_next_start } } => {
             let (size_bytes, places) = (size.unwrap_or(0), places.places(existing));
             client.ask(AddDisk { vm, disk: DiskAdd { size_bytes, places, at_next_start } }).await?

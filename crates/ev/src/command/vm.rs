@@ -12,7 +12,7 @@ use ev_api::routes::{
     ChangeCd, ChangeDevices, ChangeVm, CreateVm, DeleteVm, ForceDeleteVm, ListDeletedVms, ListVms, PurgeVm, RestoreVm,
     ShowLibraryFile, ShowLibraryUpload, ShowVm, UploadLibraryFile,
 };
-use ev_api::vm::{BootSpec, CdChange, CdView, CreatedVm, DiskSpec, NicSpec, VmCreate, VmRestore, VmView};
+use ev_api::vm::{BootSpec, CdChange, CdTime, CdView, CreatedVm, DiskSpec, Done, NicSpec, VmCreate, VmRestore, VmView};
 
 use super::confirm::confirm;
 use super::upload::{Content, unreadable, upload};
@@ -219,14 +219,25 @@ pub async fn set(client: &Client, format: Format, arguments: VmSetArgs) -> Resul
     }
     let driver_cd = drive(client, format, arguments.driver_cd.as_deref()).await?;
     let (disk_bus, add_tpm, watchdog) = (arguments.disk_bus.map(Into::into), arguments.tpm, arguments.watchdog);
-    let change = DevicesChange { nic_model, driver_cd, disk_bus, add_tpm, watchdog };
+    let when = arguments.force_eject.then_some(CdTime::Forced).or(arguments.at_next_start.then_some(CdTime::NextStart));
+    let driver_cd_when = when.filter(|_| driver_cd.is_some());
+    let change = DevicesChange { nic_model, driver_cd, driver_cd_when, disk_bus, add_tpm, watchdog };
     if change != DevicesChange::default() {
-        super::host::print_notes(&client.ask(ChangeDevices { vm: vm.clone(), change }).await?);
+        follow_cd(client, format, &client.ask(ChangeDevices { vm: vm.clone(), change }).await?).await?;
     }
     let cd = drive(client, format, arguments.cd.as_deref()).await?;
     if cd.is_some() || arguments.boot_cd_once {
-        let change = CdChange { cd, boot_once: arguments.boot_cd_once };
-        super::host::print_notes(&client.ask(ChangeCd { vm, change }).await?);
+        let change = CdChange { cd, boot_once: arguments.boot_cd_once, when };
+        follow_cd(client, format, &client.ask(ChangeCd { vm, change }).await?).await?;
+    }
+    Ok(())
+}
+
+/// A failed job is no failure of the command. The VM gets the CD at its next start, and scripts for release 0.2 expect no more.
+async fn follow_cd(client: &Client, format: Format, done: &Done) -> Result<(), Failure> {
+    super::host::print_notes(done);
+    if let Some(job) = done.job {
+        eprintln!("{}", super::job::over(client, job, super::running::TO_THE_END, format).await?.message);
     }
     Ok(())
 }

@@ -147,6 +147,7 @@ fn vms_and_power(routes: Routes) -> Routes {
         .on(async |call, ShowMeasurement { vm }| measure::show(&call, &vm).await)
         .on(async |call, ShowCandidacy { vm }| protect::candidacy(&call, &vm).await)
         .on(async |call, ChangePower { vm, change }| vms::desire(&call, &vm, change).await)
+        .on(async |call, SendKeys { vm, keys }| crate::ops::vm::keys::send(&call, &vm, keys).await)
         .on(async |call, ChangeCd { vm, change }| cd::change(&call, &vm, change).await)
         .on(async |call, ChangeDevices { vm, change }| devices::change(&call, &vm, change).await)
         .on(async |call, ChangeVm { vm, change }| hardware::change(&call, &vm, change).await)

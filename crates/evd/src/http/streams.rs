@@ -30,7 +30,7 @@ use crate::between_hosts::{
 use crate::errors::internal;
 use crate::ops::backups;
 use crate::ops::transfer::{exports, images, library};
-use crate::ops::vm::console;
+use crate::ops::vm::{console, screen};
 use crate::ops::{Call, diagnostics, resolve};
 use crate::remote;
 
@@ -179,8 +179,9 @@ pub async fn console_here(call: Call, asked: OpenConsoleHere, request: Request) 
 }
 
 pub async fn screen_here(call: Call, asked: OpenScreenHere, request: Request) -> Result<Response, Instead> {
-    let screen = console::screen_here(&call.app, VmId(resolve::uuid(&asked.vm)?))?;
-    Ok(join(request, screen, pending()))
+    let vm = VmId(resolve::uuid(&asked.vm)?);
+    let qemu = console::screen_here(&call.app, vm)?;
+    Ok(join(request, screen::relay(call, vm, qemu), pending()))
 }
 
 /// Joins a byte stream with the client that has sent the request. They are cut off when `ended` is ready.

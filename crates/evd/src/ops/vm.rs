@@ -2,6 +2,7 @@
 
 pub mod ask_am;
 pub mod cd;
+mod cd_work;
 pub mod console;
 pub mod deleted;
 pub mod device_work;
@@ -9,8 +10,10 @@ pub mod devices;
 pub mod firmware;
 pub mod grow_disk;
 pub mod hardware;
+pub mod keys;
 pub mod labels;
 pub mod last_host;
 pub mod new_disks;
 pub mod new_vm;
+pub mod screen;
 pub mod vms;

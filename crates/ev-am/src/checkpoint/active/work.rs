@@ -373,7 +373,7 @@ pub async fn start(guest: Guest, pauses: DiskPauses, self_tests: Option<PathBuf>
     let begun = async {
         let version = async { guest.qmp().await?.version().await };
         let version = version.await.map_err(|error| error.to_string())?.to_string();
-        let devices = guest.devices().await.map_err(|error| error.to_string())?;
+        let devices = guest.devices_and_cds().await.map_err(|error| error.to_string())?;
         let accelerator = guest.accelerator().await.map_err(|error| error.to_string())?;
         let processors = Processors::of(&guest).await.map_err(|error| error.to_string())?;
         let build = Build::of(&guest, accelerator).ok();

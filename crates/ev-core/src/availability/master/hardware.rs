@@ -1,10 +1,10 @@
-//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge, offloads and timers at their next start.
+//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge, offloads, timers and a CD-ROM drive at their next start.
 
 use super::view::View;
 use crate::features::FeatureLevel;
 use crate::ids::HostId;
 use crate::pool::{Command, HardwareChange};
-use crate::vm::GuestSystem;
+use crate::vm::{GuestSystem, Trays};
 
 pub(super) fn settle(view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
     let features = view.state.features_at(unix_ms);
@@ -14,6 +14,7 @@ pub(super) fn settle(view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
             (next.has_bridge, FeatureLevel::FLOOR, HardwareChange::AddBridge),
             (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
             (next.has_timers || is_linux, FeatureLevel::EXTRA_DEVICES, HardwareChange::AddTimers),
+            (next.trays != Trays::None, FeatureLevel::CD_CHANGES, HardwareChange::AddTrays),
         ] {
             // At Level 3 both hosts must give the guest the same devices, and an AM can be older than its host's daemon.
             let knows_it =
@@ -98,6 +99,7 @@ mod tests {
         state.start(1, H1, true);
         let devices = &state.vm(1).config.devices;
         assert!(devices.has_offloads && devices.has_bridge);
+        assert_eq!(asked(&master(&state, FeatureLevel::CD_CHANGES), 1_000, &state), [HardwareChange::AddTrays]);
     }
 
     #[test]

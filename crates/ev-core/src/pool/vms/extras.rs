@@ -32,6 +32,7 @@ impl PoolState {
             has_bridge: devices.has_bridge || before.has_bridge,
             has_offloads: devices.has_offloads || before.has_offloads,
             has_timers: devices.has_timers || before.has_timers,
+            trays: devices.trays.max(before.trays),
             extras,
             ..devices
         };

@@ -21,7 +21,7 @@ use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use super::reverts::check_not_reverting;
-use super::{check_disk, growth, too_many};
+use super::{cds, check_disk, growth, too_many};
 use crate::authority::Power;
 use crate::features::FeatureLevel;
 use crate::ids::{DiskId, Generation, HostId, VmId};
@@ -31,7 +31,8 @@ use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 use crate::size::DiskSize;
 use crate::vm::{
-    Bus, DISKS_MAX, Device, Devices, DiskBus, DiskConfig, NICS_MAX, NicConfig, Presence, RemovedDisk, Size, Vm,
+    Bus, CdDrive, DISKS_MAX, Device, Devices, DiskBus, DiskConfig, LibraryFile, NICS_MAX, NicConfig, Presence,
+    RemovedDisk, Size, Trays, Vm,
 };
 
 /// Most removed disks in the record of a VM. If there are more, the oldest purged disk is dropped from the record. Disks
@@ -92,6 +93,13 @@ pub enum HardwareChange {
     AddOffloads,
     /// Gives Windows the timers of Hyper-V at its next start.
     AddTimers,
+    /// From the VM's next start on, its CDs can change while it runs.
+    AddTrays,
+    /// The running guest gets this CD, or none.
+    Cd {
+        drive: CdDrive,
+        cd: Option<LibraryFile>,
+    },
     /// Each host makes its replica larger when it learns of this.
     GrowDisk {
         disk: DiskId,
@@ -111,6 +119,8 @@ impl HardwareChange {
             FeatureLevel::EXTRA_DEVICES
         } else if matches!(self, Self::GrowDisk { .. }) {
             FeatureLevel::GROWING_DISKS
+        } else if matches!(self, Self::AddTrays | Self::Cd { .. }) {
+            FeatureLevel::CD_CHANGES
         } else {
             FeatureLevel::FLOOR
         }
@@ -145,6 +155,10 @@ pub enum HardwareNews {
     Machine { machine: String },
     #[display("disk {disk} grown to {}", DiskSize(*size_bytes))]
     DiskGrown { disk: usize, size_bytes: u64 },
+    #[display("{} {name} inserted", drive.holds())]
+    CdInserted { drive: CdDrive, name: String },
+    #[display("{} ejected", drive.holds())]
+    CdEjected { drive: CdDrive },
 }
 
 /// When a command is applied, and at which feature level.
@@ -207,6 +221,11 @@ impl PoolState {
             HardwareChange::AddTimers => {
                 let vm = self.vm_mut(id)?;
                 vm.next_devices = Some(Devices { has_timers: true, ..vm.devices_of_next_start().clone() });
+            }
+            HardwareChange::Cd { drive, cd } => cds::change(self.vm_mut(id)?, drive, cd),
+            HardwareChange::AddTrays => {
+                let vm = self.vm_mut(id)?;
+                vm.next_devices = Some(Devices { trays: Trays::Usual, ..vm.devices_of_next_start().clone() });
             }
             HardwareChange::AddOffloads => {
                 let vm = self.vm_mut(id)?;
@@ -310,7 +329,12 @@ impl PoolState {
                 let smaller = vm.config.disks.iter().find(|it| it.id == disk && it.size_bytes < size_bytes);
                 smaller.map(|disk| HardwareNews::DiskGrown { disk: disk.place, size_bytes })
             }
+            HardwareChange::Cd { drive, ref cd } => cds::changes(vm, drive, cd.as_ref()).then(|| match cd {
+                Some(cd) => HardwareNews::CdInserted { drive, name: cd.name.clone() },
+                None => HardwareNews::CdEjected { drive },
+            }),
             HardwareChange::AddDisk { .. }
+            | HardwareChange::AddTrays
             | HardwareChange::AddNic { .. }
             | HardwareChange::Plugged { .. }
             | HardwareChange::PurgeDisk { .. }
@@ -462,6 +486,7 @@ pub(in crate::pool) fn at_start(vm: &mut Vm, at: Applied, keeps_disks: bool) -> 
     if let Some(devices) = vm.next_devices.take() {
         vm.config.devices = devices;
     }
+    vm.config.devices.trays = vm.config.devices.trays.at_start();
     if vm.config.disk_bus() != DiskBus::Virtio {
         // Only virtio disks can be behind the bridge.
         let removed = vm.removed_disks.iter_mut().map(|removed| &mut removed.disk);

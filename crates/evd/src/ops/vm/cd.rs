@@ -1,13 +1,12 @@
-//! The CD-ROM drive of a VM. A change takes effect at the next start: a running guest keeps the devices that it was started with, and at
-//! Level 3 both hosts must have the same ones.
+//! The CD that a VM can boot from. `cd_work` gives it to a running guest.
 
 use ev_api::vm::{CdChange, CdView, Done};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
 use ev_core::pool::Command;
-use ev_core::vm::{Boot, LibraryFile, Vm};
+use ev_core::vm::{Boot, CdDrive, LibraryFile, Vm};
 
-use super::new_vm;
+use super::{cd_work, new_vm};
 use crate::ops::{Call, resolve};
 
 pub async fn change(call: &Call, vm: &str, change: CdChange) -> Result<Done, ApiError> {
@@ -20,8 +19,13 @@ pub async fn change(call: &Call, vm: &str, change: CdChange) -> Result<Done, Api
         None => None,
     };
     let boot = next_boot(&vm.name, vm.boot_of_next_start(), cd, change.boot_once)?;
-    call.propose(Command::VmBoot { id: vm.id, boot }).await?;
-    Ok(Done::noting(at_next_start(vm)))
+    call.propose(Command::VmBoot { id: vm.id, boot: boot.clone() }).await?;
+    let cd = match boot {
+        Boot::Iso(cd) => Some(cd),
+        Boot::Disk => None,
+        Boot::IsoFirst(_) | Boot::Kernel { .. } => return Ok(Done::noting(at_next_start(vm))),
+    };
+    Ok(cd_work::begin(call, vm, CdDrive::First, cd, change.when.unwrap_or_default()).await)
 }
 
 /// The note for a person about a change that a running guest does not see yet.

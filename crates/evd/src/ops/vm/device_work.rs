@@ -55,6 +55,9 @@ pub async fn carry_out(call: &Call, vm: VmId, work: &DeviceWork) -> Result<Strin
             plug(call, vm, Device::Nic(nic.mac), &format!("network adapter {}", nic.place), *when).await
         }
         DeviceWork::Remove { device, number } => remove(call, vm, *device, *number).await,
+        DeviceWork::ChangeCd { drive, cd, is_forced } => {
+            super::cd_work::carry_out(call, vm, (*drive, cd.as_ref()), *is_forced).await
+        }
         DeviceWork::GrowDisk { disk, number, size_bytes } => {
             super::grow_disk::carry_out(call, vm, (*disk, *number), *size_bytes).await
         }
@@ -189,18 +192,28 @@ pub(super) async fn order(
     what: DeviceOrder,
 ) -> Result<(), ApiError> {
     let until = Instant::now() + TIME_MAX;
-    let host = resolve::host(state, &format!("id={host}"))?;
     loop {
-        let question = ChangeDeviceHere { vm: vm.to_string(), order: what.clone() };
-        if remote::ask(&call.member, host, question).await? {
+        if order_once(call, state, host, vm, what.clone()).await? {
             return Ok(());
         }
         if Instant::now() >= until {
-            let message = format!("{} did not do it within {} s", host.name, TIME_MAX.as_secs());
+            let message = format!("{} did not do it within {} s", state.member_name(host), TIME_MAX.as_secs());
             return Err(ApiError::new(ErrorCode::Refused, message).hint("see ev vm-show, then try again"));
         }
         sleep(LOOK).await;
     }
+}
+
+/// `false`: the order is under way.
+pub(super) async fn order_once(
+    call: &Call,
+    state: &PoolState,
+    host: HostId,
+    vm: VmId,
+    order: DeviceOrder,
+) -> Result<bool, ApiError> {
+    let host = resolve::host(state, &format!("id={host}"))?;
+    remote::ask(&call.member, host, ChangeDeviceHere { vm: vm.to_string(), order }).await
 }
 
 /// `false`: the Availability Manager has not finished.

@@ -1,15 +1,16 @@
-//! Another disk controller, network adapters of another kind, a TPM, a watchdog, and the CD-ROM with drivers. Like that of `cd`, a change takes effect at the next start.
+//! Another disk controller, network adapters of another kind, a TPM, a watchdog, and the CD-ROM with drivers. Only the CD changes before the next start.
 
 use ev_api::ApiError;
 use ev_api::devices::{DevicesChange, NicModel as Asked};
 use ev_api::vm::{CdView, Done};
+use ev_core::authority::Power;
 use ev_core::features::FeatureLevel;
 use ev_core::ids::MacAddress;
 use ev_core::pool::Command;
-use ev_core::vm::{GuestSystem, NicModel};
+use ev_core::vm::{CdDrive, Devices, GuestSystem, NicModel};
 
 use super::ask_am::check_manager;
-use super::{cd, new_disks, new_vm};
+use super::{cd, cd_work, new_disks, new_vm};
 use crate::ops::{Call, resolve};
 use crate::pool::refusals::of_state;
 
@@ -30,7 +31,10 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
     let extras = &mut devices.extras;
     extras.disk_bus = change.disk_bus.map(Into::into).or(extras.disk_bus);
     (extras.tpm, extras.watchdog) = (extras.tpm || change.add_tpm, change.watchdog.unwrap_or(extras.watchdog));
-    if devices == *before {
+    let cd = devices.driver_cd.clone();
+    let has_or_gets_cd = cd.is_some() || vm.config.devices.driver_cd.is_some();
+    let changes_cd = change.driver_cd.is_some() && has_or_gets_cd && vm.authority.power != Power::Off;
+    if devices == *before && !changes_cd {
         return Ok(Done::noting(vec![format!("{} has these devices already: nothing was changed", vm.name)]));
     }
     if devices.are_extra() {
@@ -43,7 +47,8 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
         new_disks::wait(member, vm.id).await?;
         state.check_snapshots_saved(vm.id).map_err(|refusal| of_state(&refusal))?;
     }
-    let mut notes = cd::at_next_start(vm);
+    let is_only_cd = devices == Devices { driver_cd: cd.clone(), ..before.clone() };
+    let mut notes = if is_only_cd { Vec::new() } else { cd::at_next_start(vm) };
     if let Some(bus) = devices.extras.disk_bus.filter(|bus| *bus != vm.config.disk_bus()) {
         let (name, old) = (&vm.name, vm.config.disk_bus().name().to_lowercase());
         notes.push(format!(
@@ -55,7 +60,13 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
         notes.extend(vm.config.nics.iter().map(|nic| address_again(&state.network_name(nic.network), nic.mac)));
     }
     call.propose(Command::VmDevices { id: vm.id, devices }).await?;
-    Ok(Done::noting(notes))
+    if !changes_cd {
+        return Ok(Done::noting(notes));
+    }
+    let begun = cd_work::begin(call, vm, CdDrive::Second, cd, change.driver_cd_when.unwrap_or_default()).await;
+    notes.extend(begun.notes);
+    notes.dedup();
+    Ok(Done { notes, job: begun.job })
 }
 
 pub fn nic_model(asked: Asked) -> NicModel {

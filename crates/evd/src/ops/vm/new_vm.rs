@@ -11,7 +11,7 @@ use ev_core::ids::{DiskId, MacAddress};
 use ev_core::pool::{Member as PoolMember, PoolState, Refusal};
 use ev_core::vm::{
     Boot, Bus, Devices, DiskConfig, Firmware, GuestSystem, LibraryFile, NicConfig, NicModel, Presence, SECTOR_BYTES,
-    TPM_AREA_BYTES, VmConfig,
+    TPM_AREA_BYTES, Trays, VmConfig,
 };
 use uuid::Uuid;
 
@@ -102,6 +102,11 @@ pub async fn config(
             has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
             has_timers: request.windows && state.features_at(unix_ms_now()) >= FeatureLevel::EXTRA_DEVICES,
             extras: request.extras.into(),
+            trays: if state.features_at(unix_ms_now()) >= FeatureLevel::CD_CHANGES {
+                Trays::Usual
+            } else {
+                Trays::None
+            },
         },
         agent_port: false,
     })
