@@ -4,7 +4,7 @@
 //! list only if its kind of fault is not in it yet: the run must end within 90 minutes on a machine that is four times slower than usual.
 
 /// What the scenario covers, and the name of its test below `tests/tests/scenarios/`.
-const EACH_CHANGE: [(&str, &str); 26] = [
+const EACH_CHANGE: [(&str, &str); 27] = [
     ("Level 1, a dead host", "level1_failover::a_level_1_guest_is_restarted_on_the_other_host"),
     (
         "Level 2, a dead host",
@@ -36,6 +36,7 @@ const EACH_CHANGE: [(&str, &str); 26] = [
         "isolation::either_host_continues_the_vms_of_the_other_one_and_takes_it_back",
     ),
     ("a move that the new host refuses", "hand_over::a_guest_that_its_new_host_cannot_load_continues_where_it_was"),
+    ("CDs for a running guest", "cds::a_guest_keeps_a_cd_that_it_uses_unless_a_person_insists"),
     ("alerts", "alerts::each_receiver_hears_of_a_dead_host_within_ten_seconds"),
     (
         "a dead host under a page of the console",

@@ -23,6 +23,7 @@
 //! | `speed read KIB THREADS MS`, `speed write KIB THREADS MS`, `speed memory MS` | `speed COUNT`: what it did in that time (`speed.rs`) |
 //! | `tpm HEX` | `tpm HEX`: what the TPM answers to these bytes |
 //! | `watchdog SECONDS` | `watchdog SECONDS` once the guest feeds a watchdog with this time; `watchdog starve` ends the feeding |
+//! | `shell COMMAND` | `shell TEXT`: what the shell of busybox has printed, in one line |
 //! | `reboot`, `poweroff` | the line goes away |
 //!
 //! Anything else is answered with `error …`.

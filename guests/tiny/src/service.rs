@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
@@ -137,6 +138,7 @@ impl Service {
             ["tpm", command] => format!("tpm {}", chips::ask_tpm(command)?),
             ["watchdog", "starve"] => chips::starve_watchdog(),
             ["watchdog", seconds] => chips::feed_watchdog(seconds.parse()?).map(|()| format!("watchdog {seconds}"))?,
+            ["shell", ref command @ ..] => format!("shell {}", shell(&command.join(" "))?),
             ["reboot"] => end(RebootCommand::Restart)?,
             ["poweroff"] => end(RebootCommand::PowerOff)?,
             _ => return Err(CommandError::Unknown),
@@ -146,6 +148,12 @@ impl Service {
     fn disk(&self) -> Result<&Disk, CommandError> {
         self.disk.as_ref().ok_or(CommandError::NoDisk)
     }
+}
+
+/// What a command prints, in one line.
+fn shell(command: &str) -> std::io::Result<String> {
+    let printed = Command::new("/bin/busybox").args(["sh", "-c", command]).output()?;
+    Ok(String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat()).replace('\n', " "))
 }
 
 /// What is in a slot.

@@ -254,7 +254,11 @@ fn the_guest_does_not_notice_a_wrong_key_or_a_target_that_is_full_stalls_or_lose
 fn a_person_backs_a_vm_up_and_restores_it_in_the_console() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);
-    pool.ok("h1", &TinyImage::find().create_arguments("tiny", "64M", TinyImage::ADDRESS));
+    let (files, image) = (lab.outside("files"), lab.outside("images").join("disk.raw"));
+    std::fs::write(files.join("letter"), "Dear Anna").expect("it is written");
+    let made = std::process::Command::new("mkfs.ext4").args(["-q", "-d", text(&files), text(&image), "16M"]).status();
+    assert!(made.expect("mkfs.ext4 is installed").success());
+    pool.ok("h1", &["vm-import", "tiny", text(&image)]);
     use_console(&lab, "q1", pool, "anna", "backups.js", text(&lab.outside("backups")));
     assert_ne!(pool.vm("h1", "copy").uuid, pool.vm("h1", "tiny").uuid);
 }

@@ -121,6 +121,32 @@ fn a_person_protects_snapshots_exports_and_moves_a_vm_and_its_consoles_follow_it
 }
 
 #[test]
+fn each_form_shows_the_reason_of_its_failed_job() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let folder = lab.outside("backups").display().to_string();
+    let key = lab.outside("keys").join("key").display().to_string();
+    {
+        let other = TestLab::up(1, 0);
+        let pool = Pool::create(&other);
+        std::fs::write(&key, pool.ok("h1", &["backup-target-add", "nas", &folder])).expect("it is written");
+        pool.ok("h1", &["vm-create", "gone", "--memory", "64", "--disk", "16M"]);
+        pool.ok("h1", &["vm-backup", "gone", "--wait"]);
+    }
+    pool.ok("h1", &["backup-target-add", "nas", &folder, "--key-file", &key]);
+    let commands = [
+        "vm-create till --memory 64 --disk 16M --disk 16M --nic vm --host h1",
+        "disk-remove till 1 --yes",
+        "vm-backup till --wait",
+        "vm-snapshot till --name monday --wait",
+    ];
+    for command in commands {
+        pool.ok("h1", &command.split(' ').collect::<Vec<_>>());
+    }
+    use_console(&lab, "q1", pool, "anna", "failed-jobs.js", "");
+}
+
+#[test]
 fn a_person_repairs_a_disk_from_the_wrong_host_and_gets_the_right_blocks_back() {
     const RIGHT: [u8; 4096] = [0x5a; 4096];
     const OFFSET: u64 = 20 << 20;

@@ -13,8 +13,20 @@ use crate::run::{cargo, quiet};
 /// Drivers of every guest.
 const VIRTIO: [&str; 3] = ["virtio_pci", "virtio_blk", "virtio_net"];
 /// Drivers of the devices that Windows gets, and of the watchdog.
-const PC_DEVICES: [&str; 10] =
-    ["ahci", "ata_piix", "sd_mod", "e1000", "e1000e", "8139cp", "xhci_pci", "usbhid", "hid_generic", "i6300esb"];
+const PC_DEVICES: [&str; 12] = [
+    "ahci",
+    "ata_piix",
+    "sd_mod",
+    "sr_mod",
+    "evdev",
+    "e1000",
+    "e1000e",
+    "8139cp",
+    "xhci_pci",
+    "usbhid",
+    "hid_generic",
+    "i6300esb",
+];
 /// Loaded only in a guest with UEFI.
 const UEFI_MODULE: &str = "efivarfs";
 const BUSYBOX: &str = "/bin/busybox";

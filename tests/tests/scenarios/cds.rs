@@ -1,0 +1,124 @@
+//! A running guest gets other CDs, and its standby has the same ones.
+
+use std::process::Command;
+use std::time::Duration;
+
+use ev_api::job::{JobState, JobView};
+use ev_tests::{Pool, System, TestLab, TinyImage, eventually};
+
+use crate::firmware::ask;
+
+const LIMIT: Duration = Duration::from_secs(60);
+/// Reads the whole CD, and nothing from the guest's cache.
+const READ: &str = "dd if=/dev/sr0 bs=64k iflag=direct 2>/dev/null | md5sum | cut -c -32";
+
+pub struct Cd {
+    pub path: String,
+    sum: String,
+}
+
+impl Cd {
+    /// CDs of different sizes differ in all their bytes.
+    pub fn new(lab: &TestLab, mib: u8) -> Self {
+        let mut bytes = vec![0; usize::from(mib) << 20];
+        fastrand::Rng::with_seed(mib.into()).fill(&mut bytes);
+        bytes[16 * 2048..][..6].copy_from_slice(b"\x01CD001");
+        let path = lab.outside("cds").join(format!("{mib}.iso")).display().to_string();
+        std::fs::write(&path, bytes).unwrap();
+        let printed = Command::new("md5sum").arg(&path).output().unwrap().stdout;
+        Self { path, sum: String::from_utf8(printed[..32].to_vec()).unwrap() }
+    }
+
+    #[track_caller]
+    pub fn assert_is_in_guest(&self, lab: &TestLab) {
+        // A drive reports a change as an error, once or twice.
+        until_printed(lab, READ, &self.sum);
+    }
+}
+
+/// What a command prints in the tiny guest, in one line.
+pub fn shell(lab: &TestLab, command: &str) -> String {
+    ask(lab, command, |guest| guest.call(&format!("shell {command}")))[1..].join(" ")
+}
+
+#[track_caller]
+pub fn until_printed(lab: &TestLab, command: &str, expected: &str) {
+    eventually(&format!("`{command}` to print {expected}"), LIMIT, || {
+        let printed = shell(lab, command);
+        if printed == expected { Ok(()) } else { Err(printed) }
+    });
+}
+
+fn change(pool: Pool<'_>, host: &str, arguments: &[&str]) -> JobView {
+    pool.ok(host, &[&["vm-set", "tiny", "--driver-cd"], arguments].concat());
+    pool.json::<Vec<JobView>>(host, &["job-list"]).pop().unwrap()
+}
+
+#[test]
+fn a_guest_reads_a_changed_cd_while_its_host_dies() {
+    reads_through_a_takeover(&TestLab::up(2, 1), "sata");
+}
+
+#[test]
+fn a_guest_of_qemu_10_reads_a_changed_cd_on_ide_while_its_host_dies() {
+    reads_through_a_takeover(&TestLab::up_with_qemu_10(2, 1), "ide");
+}
+
+pub fn reads_through_a_takeover(lab: &TestLab, bus: &str) {
+    let (old, new) = (Cd::new(lab, 1), Cd::new(lab, 3));
+    let hardware = ["--disk-bus", bus, "--driver-cd", &old.path];
+    let image = TinyImage::find_for_pc().checking_little();
+    let (system, stream) = System::start_in(lab, Pool::create(lab), &image, 1, &hardware).with_client();
+    old.assert_is_in_guest(lab);
+    assert_eq!(change(system.pool, "h1", &[&new.path]).message, "tiny has the driver CD 3.iso");
+    new.assert_is_in_guest(lab);
+    system.protected("h1");
+
+    let reads_twice_more = || {
+        let count: u32 = shell(lab, "wc -l </sums").parse().unwrap();
+        until_printed(lab, &format!("[ $(wc -l </sums) -gt {} ] && echo yes", count + 1), "yes");
+    };
+    shell(lab, &format!("(until [ -e /end ]; do {READ}; done) >/sums 2>&1 &"));
+    reads_twice_more();
+    let gone_on = system.kill_active(&stream, "h1");
+    reads_twice_more();
+    assert_eq!(shell(lab, "touch /end; sort -u /sums"), new.sum);
+
+    // The next QEMU starts with an empty drive.
+    assert_eq!(change(system.pool, "h2", &["none"]).message, "the driver CD of tiny is ejected");
+    system.bring_back(&stream, &gone_on);
+    system.kill_active(&stream, "h2");
+    until_printed(lab, "cat /dev/sr0 2>&1 | grep -c 'No medium'", "1");
+    assert_eq!(change(system.pool, "h1", &[&old.path]).state, JobState::Done);
+    old.assert_is_in_guest(lab);
+    system.unnoticed(stream, &["h1", "h2", "h1"]);
+}
+
+#[test]
+fn a_guest_keeps_a_cd_that_it_uses_unless_a_person_insists() {
+    let lab = TestLab::up(1, 0);
+    let (pool, old, new) = (Pool::create(&lab), Cd::new(&lab, 2), Cd::new(&lab, 1));
+    let mut arguments = TinyImage::find_for_pc().create_arguments("tiny", "16M", TinyImage::ADDRESS);
+    arguments.extend(["--driver-cd".to_owned(), old.path.clone()]);
+    let system = System::unprotected(&lab, pool, "tiny", &arguments);
+    let boot_id = system.boot_id();
+    change(pool, "h1", &[&new.path, "--at-next-start"]);
+    old.assert_is_in_guest(&lab);
+
+    shell(&lab, "exec 3</dev/sr0; sleep 999 >/dev/null 2>&1 & echo $! >/user");
+    let job = change(pool, "h1", &[&new.path]);
+    assert!(job.state == JobState::Failed && job.message.contains("the guest has locked the drive"), "{job:?}");
+    old.assert_is_in_guest(&lab);
+    assert_eq!(change(pool, "h1", &[&new.path, "--force-eject"]).state, JobState::Done);
+    shell(&lab, "kill $(cat /user)");
+    new.assert_is_in_guest(&lab);
+    assert_eq!(change(pool, "h1", &[&old.path]).state, JobState::Done);
+    old.assert_is_in_guest(&lab);
+    assert_eq!(system.boot_id(), boot_id);
+
+    pool.ok("h1", &["vm-create", "plain", "--memory", "64", "--disk", "16M"]);
+    pool.ok("h1", &["vm-start", "plain", "--wait"]);
+    pool.ok("h1", &["vm-set", "plain", "--cd", &new.path]);
+    let job = pool.json::<Vec<JobView>>("h1", &["job-list"]).pop().unwrap();
+    assert_eq!(job.message, "plain has the CD 1.iso", "a VM without a CD has an empty drive");
+}
