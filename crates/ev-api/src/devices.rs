@@ -55,6 +55,9 @@ pub struct DevicesView {
     pub driver_cd: Option<LibraryView>,
     #[serde(default)]
     pub extras: Extras,
+    /// Each start gives Secure Boot those of Microsoft's certificates of 2023 that it lacks.
+    #[serde(default)]
+    pub certificates_2023: bool,
 }
 
 /// Other devices, from the VM's next start on.
@@ -75,6 +78,9 @@ pub struct DevicesChange {
     /// Gives the VM a TPM. A VM never loses its TPM.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub add_tpm: bool,
+    /// Lets Secure Boot trust Microsoft's authorities of 2023. Suspend BitLocker first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub add_certificates_2023: bool,
     /// Absent: as it is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub watchdog: Option<bool>,

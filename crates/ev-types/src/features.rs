@@ -85,6 +85,8 @@ impl FeatureLevel {
     pub const CD_CHANGES: Self = Self(10);
     /// An Availability Manager presses keys of its guest. No command needs this level.
     pub const INPUT: Self = Self(10);
+    /// Guests get a generation ID and the certificates of 2023, and cloud-init learns of new MAC addresses.
+    pub const GUESTS_OF_TODAY: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

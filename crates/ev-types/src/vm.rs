@@ -203,9 +203,18 @@ pub struct Devices {
     pub extras: Extras,
     #[serde(default, skip_serializing_if = "is_default")]
     pub trays: Trays,
+    /// Each start adds those of Microsoft's certificates of 2023 that Secure Boot lacks.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub certificates_2023: bool,
 }
 
 impl Devices {
+    /// Whether a program needs [`FeatureLevel::GUESTS_OF_TODAY`] for them.
+    #[must_use]
+    pub fn are_of_today(&self) -> bool {
+        self.certificates_2023
+    }
+
     /// Whether a program needs [`FeatureLevel::EXTRA_DEVICES`] for them.
     #[must_use]
     pub fn are_extra(&self) -> bool {
@@ -282,6 +291,8 @@ impl VmConfig {
     pub fn needs(&self) -> FeatureLevel {
         if self.devices.trays != Trays::None {
             FeatureLevel::CD_CHANGES
+        } else if self.devices.are_of_today() {
+            FeatureLevel::GUESTS_OF_TODAY
         } else if self.devices.are_extra() {
             FeatureLevel::EXTRA_DEVICES
         } else if self.devices.has_offloads {

@@ -1,5 +1,8 @@
 //! UEFI firmware (OVMF): where distributions put it, and what its variables are before the first start.
 
+pub(crate) mod certificates;
+mod store;
+
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -87,6 +90,9 @@ pub fn new_variables(bytes: u64) -> io::Result<Vec<u8>> {
 /// As [`new_variables`].
 pub fn new_disk(bytes: u64, secure_boot: bool) -> io::Result<Vec<u8>> {
     let mut disk = fs::read(Ovmf::of_disk(bytes, secure_boot).ok_or(io::ErrorKind::NotFound)?.variables_template)?;
+    if secure_boot {
+        certificates::add(&mut disk, |_, _| Ok(()))?;
+    }
     disk.resize(usize::try_from(bytes).map_err(io::Error::other)?, 0);
     Ok(disk)
 }

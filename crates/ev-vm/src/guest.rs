@@ -137,6 +137,7 @@ impl Guest {
         if !spec.cpu_model.split(',').next().is_some_and(|name| info.cpu_models.contains(name)) {
             return Err(StartError::NoProcessorModel { version: info.version, model: spec.cpu_model.clone() });
         }
+        crate::firmware::certificates::add_before_boot(spec).await;
         let log_start = crate::log::begin_of_qemu(&spec.paths.log());
         let pid = launch(qemu, info.version, accelerator, spec)?;
         let process = Process::watch(pid).map_err(|source| {

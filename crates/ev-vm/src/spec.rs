@@ -261,6 +261,8 @@ pub struct GuestSpec {
     pub has_offloads: bool,
     /// Whether Windows gets the timers of Hyper-V, where the machine type allows that.
     pub has_timers: bool,
+    /// Whether Secure Boot gets Microsoft's certificates of 2023 before the guest boots.
+    pub certificates_2023: bool,
     /// Its disk controller, Secure Boot, TPM and watchdog.
     pub extras: Extras,
     /// The CD-ROM image in a second drive, from which it never boots.
@@ -334,6 +336,7 @@ impl GuestSpec {
             nic_model: config.devices.nic_model,
             has_offloads: config.devices.has_offloads,
             has_timers: config.devices.has_timers,
+            certificates_2023: config.devices.certificates_2023,
             extras: config.devices.extras,
             driver_cd: config.devices.driver_cd.as_ref().map(|cd| paths.library(&cd.blake3)),
             trays: CdDrive::BOTH.into_iter().filter(|drive| config.has_tray(*drive)).collect(),

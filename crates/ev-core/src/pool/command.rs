@@ -541,6 +541,7 @@ impl Command {
         match self {
             Self::VmCreate { config, .. } => config.needs(),
             Self::VmCreateWhole { vm } => vm.config.needs().max(FeatureLevel::FLOOR),
+            Self::VmDevices { devices, .. } if devices.are_of_today() => FeatureLevel::GUESTS_OF_TODAY,
             Self::VmDevices { devices, .. } if devices.trays != Trays::None => FeatureLevel::CD_CHANGES,
             Self::VmDevices { devices, .. } if devices.are_extra() => FeatureLevel::EXTRA_DEVICES,
             Self::Snapshot { change, .. } => change.needs(),

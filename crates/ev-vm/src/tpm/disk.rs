@@ -1,4 +1,4 @@
-//! Reads and writes the TPM's part of the firmware disk over NBD. Like QEMU, it waits for a server that is away.
+//! Reads and writes a part of the firmware disk over NBD. Like QEMU, the TPM waits for a server that is away.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -20,12 +20,26 @@ pub struct Area {
     socket: PathBuf,
     /// Where the area begins on the disk.
     offset: u64,
+    bytes: u64,
     stream: Option<UnixStream>,
 }
 
 impl Area {
     pub fn new(socket: PathBuf, offset: u64) -> Self {
-        Self { socket, offset, stream: None }
+        Self { socket, offset, bytes: TPM_AREA_BYTES, stream: None }
+    }
+
+    pub fn of_variables(socket: PathBuf, bytes: u64) -> Self {
+        Self { socket, offset: 0, bytes, stream: None }
+    }
+
+    pub fn try_read(&mut self) -> io::Result<Vec<u8>> {
+        let mut area = vec![0; usize::try_from(self.bytes).map_err(io::Error::other)?];
+        self.request(READ, 0, &mut area).map(|()| area)
+    }
+
+    pub fn try_write(&mut self, at: u64, bytes: &mut [u8]) -> io::Result<()> {
+        self.request(WRITE_WITH_FUA, at, bytes)
     }
 
     pub fn read(&mut self) -> Vec<u8> {
@@ -60,7 +74,7 @@ impl Area {
         stream.write_all(CLIENT_HELLO)?;
         stream.read_exact(&mut export)?;
         let [size @ .., _, _] = export;
-        if u64::from_be_bytes(size) < self.offset + TPM_AREA_BYTES {
+        if u64::from_be_bytes(size) < self.offset + self.bytes {
             return Err(io::Error::other("it has not grown yet"));
         }
         Ok(stream)

@@ -9,7 +9,7 @@
 //! The keeper is a process of its own, so that the Availability Manager can be replaced. It runs as QEMU's user, in QEMU's
 //! control group and jail, and ends with QEMU. At Level 3, QEMU has the TPM's whole state in each checkpoint.
 
-mod disk;
+pub(crate) mod disk;
 mod keeper;
 mod slots;
 

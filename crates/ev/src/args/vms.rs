@@ -82,8 +82,7 @@ pub struct VmImportArgs {
 #[derive(Debug, Args)]
 #[group(id = "change", required = true, multiple = true, args = [
     "name", "labels", "vcpus", "cpu", "machine", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
-    "disk_bus",
-    "tpm", "watchdog",
+    "disk_bus", "tpm", "secure_boot_2023", "watchdog",
 ])]
 #[command(after_help = "Examples:
   ev vm-set web01 --memory 4096 --vcpus 4
@@ -148,6 +147,9 @@ pub struct VmSetArgs {
     /// Give it a TPM 2.0, for good. It needs UEFI
     #[arg(long)]
     pub tpm: bool,
+    /// Let Secure Boot trust Microsoft's authorities of 2023. Suspend BitLocker first
+    #[arg(long)]
+    pub secure_boot_2023: bool,
     /// Give it a device that restarts the guest when it hangs, or remove that device
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", hide_possible_values = true)]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]

@@ -38,6 +38,7 @@ impl Plan {
                 nic_model: new.nic_model.unwrap_or(if new.windows { NicModel::Intel } else { NicModel::Virtio }),
                 driver_cd: None,
                 extras: new.extras,
+                certificates_2023: new.extras.secure_boot && new.firmware_image.is_none(),
             },
             notes,
         }

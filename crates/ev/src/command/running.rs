@@ -279,7 +279,12 @@ pub fn device_words(devices: &DevicesView, is_windows: bool) -> String {
     let Extras { disk_bus, secure_boot, tpm, watchdog } = devices.extras;
     let system = if is_windows { GuestSystem::Windows } else { GuestSystem::Linux };
     let bus = disk_bus.map_or(DiskBus::of(system), Into::into).name();
-    let others = [(secure_boot, ", Secure Boot"), (tpm, ", TPM"), (watchdog, ", watchdog")];
+    let others = [
+        (secure_boot, ", Secure Boot"),
+        (devices.certificates_2023, " of 2023"),
+        (tpm, ", TPM"),
+        (watchdog, ", watchdog"),
+    ];
     let others: String = others.into_iter().filter_map(|(has_it, name)| has_it.then_some(name)).collect();
     let cd = devices.driver_cd.as_ref().map_or_else(String::new, |cd| format!(", driver CD-ROM {}", cd.name));
     format!("{bus} disks, {} network adapters{others}{cd}", word(&devices.nic_model))

@@ -221,7 +221,15 @@ pub async fn set(client: &Client, format: Format, arguments: VmSetArgs) -> Resul
     let (disk_bus, add_tpm, watchdog) = (arguments.disk_bus.map(Into::into), arguments.tpm, arguments.watchdog);
     let when = arguments.force_eject.then_some(CdTime::Forced).or(arguments.at_next_start.then_some(CdTime::NextStart));
     let driver_cd_when = when.filter(|_| driver_cd.is_some());
-    let change = DevicesChange { nic_model, driver_cd, driver_cd_when, disk_bus, add_tpm, watchdog };
+    let change = DevicesChange {
+        nic_model,
+        driver_cd,
+        driver_cd_when,
+        disk_bus,
+        add_tpm,
+        watchdog,
+        add_certificates_2023: arguments.secure_boot_2023,
+    };
     if change != DevicesChange::default() {
         follow_cd(client, format, &client.ask(ChangeDevices { vm: vm.clone(), change }).await?).await?;
     }

@@ -85,6 +85,11 @@ impl PoolState {
             return Err(Refusal::NotAHostOfTheVm);
         }
         vm.authority = authority::restored(vm, hosts);
+        // BitLocker in the snapshot would ask for its recovery key if the next start added certificates.
+        let had_them = self.snapshots.get(&id).is_some_and(|snapshot| snapshot.config.devices.certificates_2023);
+        for devices in std::iter::once(&mut vm.config.devices).chain(&mut vm.next_devices) {
+            devices.certificates_2023 = had_them;
+        }
         vm.reverting = None;
         Ok(())
     }

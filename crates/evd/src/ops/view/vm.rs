@@ -157,6 +157,7 @@ fn desired(desired: Desired) -> DesiredState {
 
 fn devices(devices: &Devices) -> DevicesView {
     DevicesView {
+        certificates_2023: devices.certificates_2023,
         nic_model: devices.nic_model.into(),
         driver_cd: devices.driver_cd.as_ref().map(file),
         extras: devices.extras.into(),

@@ -1,8 +1,8 @@
 //! Another disk controller, network adapters of another kind, a TPM, a watchdog, and the CD-ROM with drivers. Only the CD changes before the next start.
 
-use ev_api::ApiError;
 use ev_api::devices::{DevicesChange, NicModel as Asked};
 use ev_api::vm::{CdView, Done};
+use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
 use ev_core::features::FeatureLevel;
 use ev_core::ids::MacAddress;
@@ -13,6 +13,9 @@ use super::ask_am::check_manager;
 use super::{cd, cd_work, new_disks, new_vm};
 use crate::ops::{Call, resolve};
 use crate::pool::refusals::of_state;
+
+const BITLOCKER: &str =
+    "suspend BitLocker before the next start, or it will ask for its recovery key: manage-bde -protectors -disable C:";
 
 pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done, ApiError> {
     let member = &call.member;
@@ -31,6 +34,13 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
     let extras = &mut devices.extras;
     extras.disk_bus = change.disk_bus.map(Into::into).or(extras.disk_bus);
     (extras.tpm, extras.watchdog) = (extras.tpm || change.add_tpm, change.watchdog.unwrap_or(extras.watchdog));
+    devices.certificates_2023 |= change.add_certificates_2023;
+    if change.add_certificates_2023 && !devices.extras.secure_boot {
+        return Err(ApiError::new(
+            ErrorCode::Refused,
+            format!("{} has no Secure Boot, so it needs no certificates", vm.name),
+        ));
+    }
     let cd = devices.driver_cd.clone();
     let has_or_gets_cd = cd.is_some() || vm.config.devices.driver_cd.is_some();
     let changes_cd = change.driver_cd.is_some() && has_or_gets_cd && vm.authority.power != Power::Off;
@@ -40,7 +50,9 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
     if devices.are_extra() {
         // An older Availability Manager would start the guest without them.
         let mut hosts = state.hosts().filter(|host| vm.hosts.contains(&host.id));
-        hosts.try_for_each(|host| check_manager(member, vm, host, FeatureLevel::EXTRA_DEVICES))?;
+        let level =
+            if change.add_certificates_2023 { FeatureLevel::GUESTS_OF_TODAY } else { FeatureLevel::EXTRA_DEVICES };
+        hosts.try_for_each(|host| check_manager(member, vm, host, level))?;
     }
     if devices.extras.tpm && !before.extras.tpm {
         // The firmware disk grows.
@@ -59,6 +71,7 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
     if vm.config.system == GuestSystem::Windows && devices.nic_model != before.nic_model {
         notes.extend(vm.config.nics.iter().map(|nic| address_again(&state.network_name(nic.network), nic.mac)));
     }
+    notes.extend((change.add_certificates_2023 && devices.extras.tpm).then(|| BITLOCKER.to_owned()));
     call.propose(Command::VmDevices { id: vm.id, devices }).await?;
     if !changes_cd {
         return Ok(Done::noting(notes));

@@ -79,6 +79,7 @@ pub async fn config(
     let for_tpm = if request.extras.tpm { TPM_AREA_BYTES } else { 0 };
     let firmware_disk = firmware_disk.map(|disk| DiskConfig { size_bytes: disk.size_bytes + for_tpm, ..disk });
     let has_variables = request.firmware_image.is_some();
+    let is_of_today = state.features_at(unix_ms_now()) >= FeatureLevel::GUESTS_OF_TODAY;
     Ok(VmConfig {
         vcpus: request.vcpus,
         memory_mib: request.memory_mib,
@@ -102,6 +103,7 @@ pub async fn config(
             has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
             has_timers: request.windows && state.features_at(unix_ms_now()) >= FeatureLevel::EXTRA_DEVICES,
             extras: request.extras.into(),
+            certificates_2023: is_of_today && request.extras.secure_boot && !has_variables,
             trays: if state.features_at(unix_ms_now()) >= FeatureLevel::CD_CHANGES {
                 Trays::Usual
             } else {
