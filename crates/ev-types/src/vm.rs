@@ -203,6 +203,9 @@ pub struct Devices {
     pub extras: Extras,
     #[serde(default, skip_serializing_if = "is_default")]
     pub trays: Trays,
+    /// The guest's generation ID is made from this number, which changes whenever its disks go back. `None`: it has no such ID.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub generation_seed: Option<u64>,
     /// Each start adds those of Microsoft's certificates of 2023 that Secure Boot lacks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub certificates_2023: bool,
@@ -212,7 +215,7 @@ impl Devices {
     /// Whether a program needs [`FeatureLevel::GUESTS_OF_TODAY`] for them.
     #[must_use]
     pub fn are_of_today(&self) -> bool {
-        self.certificates_2023
+        self.certificates_2023 || self.generation_seed.is_some()
     }
 
     /// Whether a program needs [`FeatureLevel::EXTRA_DEVICES`] for them.
@@ -441,6 +444,14 @@ impl Boot {
 }
 
 impl Vm {
+    /// Gives the guest a new generation ID, because its disks have gone back. The VM must be off.
+    pub fn renew_generation_id(&mut self) {
+        let seed = self.devices_of_next_start().generation_seed.map(|seed| seed.wrapping_add(1));
+        for devices in std::iter::once(&mut self.config.devices).chain(&mut self.next_devices) {
+            devices.generation_seed = seed;
+        }
+    }
+
     /// The only host that a VM at level 0 has after its move: the one that it runs on, or ran on last. If that one lacks a disk, a VM that is
     /// off has the other one.
     #[must_use]

@@ -162,6 +162,9 @@ pub(crate) fn command_line(
     if spec.agent_port {
         devices::add_agent_port(&mut arguments, spec);
     }
+    if let Some(id) = spec.generation_id {
+        arguments.json("-device", &json!({"driver": "vmgenid", "guid": id}));
+    }
     if spec.extras.watchdog {
         devices::add_watchdog(&mut arguments, spec);
     }

@@ -261,6 +261,8 @@ pub struct GuestSpec {
     pub has_offloads: bool,
     /// Whether Windows gets the timers of Hyper-V, where the machine type allows that.
     pub has_timers: bool,
+    /// Tells Windows that its disks have gone back, by a new value.
+    pub generation_id: Option<Uuid>,
     /// Whether Secure Boot gets Microsoft's certificates of 2023 before the guest boots.
     pub certificates_2023: bool,
     /// Its disk controller, Secure Boot, TPM and watchdog.
@@ -336,6 +338,7 @@ impl GuestSpec {
             nic_model: config.devices.nic_model,
             has_offloads: config.devices.has_offloads,
             has_timers: config.devices.has_timers,
+            generation_id: config.devices.generation_seed.map(|seed| generation_id(vm.id.0, seed)),
             certificates_2023: config.devices.certificates_2023,
             extras: config.devices.extras,
             driver_cd: config.devices.driver_cd.as_ref().map(|cd| paths.library(&cd.blake3)),
@@ -348,6 +351,13 @@ impl GuestSpec {
             paths,
         }
     }
+}
+
+/// Guests also seed their random numbers with it, so each bit must change with the seed.
+fn generation_id(vm: Uuid, seed: u64) -> Uuid {
+    let mut id = [0; 16];
+    blake3::Hasher::new().update(vm.as_bytes()).update(&seed.to_le_bytes()).finalize_xof().fill(&mut id);
+    Uuid::from_bytes(id)
 }
 
 fn boot_source(boot: &Boot, paths: &GuestPaths) -> BootSource {

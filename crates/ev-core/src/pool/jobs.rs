@@ -453,6 +453,9 @@ impl PoolState {
 
     /// In one step with the record, so that a new pool master never begins it again: newer writes would be lost.
     pub(super) fn end_revert(&mut self, unix_ms: u64, vm: VmId, host: HostId) {
+        if let Some(vm) = self.vms.get_mut(&vm) {
+            vm.renew_generation_id();
+        }
         let text =
             format!("the older state on {} is the VM's state now; start it with ev vm-start", self.member_name(host));
         let is_it = |job: &Job| job.end.is_none() && job.vm == Some(vm) && job.kind == JobKind::Revert { host };

@@ -18,6 +18,12 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 pub(super) fn system(answer: &Value) -> Option<String> {
+    // The registry of Windows 11 still has the name of Windows 10.
+    if answer["version-id"] == "11"
+        && let Some(name) = answer["pretty-name"].as_str()
+    {
+        return Some(short_line(&name.replace("Windows 10", "Windows 11")));
+    }
     answer["pretty-name"].as_str().or_else(|| answer["name"].as_str()).map(short_line)
 }
 
@@ -66,5 +72,12 @@ mod tests {
         let many: Value = (0..1000).map(|number| json!({"name": number.to_string(), "mountpoint": "x".repeat(9999), "total-bytes": 1, "used-bytes": 5})).collect();
         assert!(serde_json::to_string(&file_systems(&many)).unwrap().len() < 5000);
         assert_eq!((system(&json!(3)), addresses(&json!("x"), &[])), (None, Vec::new()));
+    }
+
+    #[test]
+    fn windows_11_is_not_shown_as_windows_10() {
+        let name =
+            |version| system(&serde_json::json!({"pretty-name": "Windows 10 Pro", "version-id": version})).unwrap();
+        assert_eq!([name("10"), name("11")], ["Windows 10 Pro", "Windows 11 Pro"]);
     }
 }

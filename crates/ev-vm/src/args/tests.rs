@@ -32,6 +32,7 @@ pub(crate) fn spec(system: GuestSystem, disks: usize) -> GuestSpec {
         nic_model: if system == GuestSystem::Windows { NicModel::Intel } else { NicModel::Virtio },
         has_offloads: false,
         has_timers: false,
+        generation_id: None,
         certificates_2023: false,
         trays: Vec::new(),
         extras: ev_types::vm::Extras::default(),

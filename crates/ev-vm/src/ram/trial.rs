@@ -106,6 +106,7 @@ pub async fn try_checkpoints(
         nic_model: NicModel::Virtio,
         has_offloads: false,
         has_timers: false,
+        generation_id: None,
         certificates_2023: false,
         trays: Vec::new(),
         extras: ev_types::vm::Extras::default(),

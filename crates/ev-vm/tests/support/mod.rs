@@ -126,6 +126,7 @@ impl Folders {
             nic_model: NicModel::Virtio,
             has_offloads: false,
             has_timers: false,
+            generation_id: None,
             certificates_2023: false,
             trays: Vec::new(),
             extras: ev_types::vm::Extras::default(),

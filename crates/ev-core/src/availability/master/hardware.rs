@@ -1,4 +1,4 @@
-//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get a PCI bridge, offloads, timers and a CD-ROM drive at their next start.
+//! Changes that the pool master makes to the hardware of VMs without a request: older VMs get the devices of new ones at their next start.
 
 use super::view::View;
 use crate::features::FeatureLevel;
@@ -15,6 +15,11 @@ pub(super) fn settle(view: View<'_>, unix_ms: u64, out: &mut Vec<Command>) {
             (next.has_offloads, FeatureLevel::OFFLOADS, HardwareChange::AddOffloads),
             (next.has_timers || is_linux, FeatureLevel::EXTRA_DEVICES, HardwareChange::AddTimers),
             (next.trays != Trays::None, FeatureLevel::CD_CHANGES, HardwareChange::AddTrays),
+            (
+                next.generation_seed.is_some() || is_linux,
+                FeatureLevel::GUESTS_OF_TODAY,
+                HardwareChange::AddGenerationId,
+            ),
         ] {
             // At Level 3 both hosts must give the guest the same devices, and an AM can be older than its host's daemon.
             let knows_it =

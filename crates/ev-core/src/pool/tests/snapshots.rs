@@ -511,3 +511,24 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_return_changes_the_generation_id_and_takes_back_the_certificates_of_2023() {
+    let mut state = upgraded(protected());
+    state.must(Command::VmHardware { id: vm_id(1), change: HardwareChange::AddGenerationId });
+    complete(&mut state, 1, "before");
+    let old = state.vm(1).devices_of_next_start().clone();
+    state.must(Command::VmDevices {
+        id: vm_id(1),
+        devices: crate::vm::Devices { certificates_2023: true, ..old.clone() },
+    });
+    state.must(revert(&state, 1));
+    state.must(snapshot(1, SnapshotChange::Reverted { hosts: [H1].into(), at: state.generation(1) }));
+    // This caller has read the devices before the return.
+    state.must(Command::VmDevices { id: vm_id(1), devices: old.clone() });
+    state.start(1, H1, true);
+    let new = state.vm(1).config.devices.clone();
+    assert!(new.generation_seed.is_some() && new.generation_seed != old.generation_seed && !new.certificates_2023);
+    state.start(1, H1, true);
+    assert_eq!(state.vm(1).config.devices, new);
+}

@@ -33,6 +33,7 @@ impl PoolState {
             has_offloads: devices.has_offloads || before.has_offloads,
             has_timers: devices.has_timers || before.has_timers,
             trays: devices.trays.max(before.trays),
+            generation_seed: before.generation_seed,
             certificates_2023: devices.certificates_2023 || before.certificates_2023,
             extras,
             ..devices

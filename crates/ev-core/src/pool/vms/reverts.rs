@@ -85,6 +85,7 @@ impl PoolState {
             return Err(Refusal::NotAHostOfTheVm);
         }
         vm.authority = authority::restored(vm, hosts);
+        vm.renew_generation_id();
         // BitLocker in the snapshot would ask for its recovery key if the next start added certificates.
         let had_them = self.snapshots.get(&id).is_some_and(|snapshot| snapshot.config.devices.certificates_2023);
         for devices in std::iter::once(&mut vm.config.devices).chain(&mut vm.next_devices) {

@@ -103,6 +103,7 @@ pub async fn config(
             has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
             has_timers: request.windows && state.features_at(unix_ms_now()) >= FeatureLevel::EXTRA_DEVICES,
             extras: request.extras.into(),
+            generation_seed: (is_of_today && request.windows).then(draw_seed),
             certificates_2023: is_of_today && request.extras.secure_boot && !has_variables,
             trays: if state.features_at(unix_ms_now()) >= FeatureLevel::CD_CHANGES {
                 Trays::Usual
@@ -117,6 +118,8 @@ pub async fn config(
 /// The hardware of a new VM that is made of another one's disks. Its disks and network adapters have identities of their own.
 pub fn copied(state: &PoolState, of: &VmConfig) -> Result<VmConfig, ApiError> {
     let mut config = of.clone();
+    let is_of_today = state.features_at(unix_ms_now()) >= FeatureLevel::GUESTS_OF_TODAY;
+    config.devices.generation_seed = (is_of_today && of.system == GuestSystem::Windows).then(draw_seed);
     for disk in config.disks.iter_mut().chain(&mut config.firmware_disk) {
         // The copies lie in the default folder, and the guest has all of them from the beginning.
         (disk.id, disk.storages, disk.presence) = (DiskId(Uuid::new_v4()), BTreeMap::new(), Presence::Now);
@@ -212,6 +215,10 @@ pub fn nic(
             .hint("the first byte of a NIC's address is even, such as 52"));
     }
     Ok(NicConfig::new(place, mac, network.id, network.bridge.clone()))
+}
+
+fn draw_seed() -> u64 {
+    Uuid::new_v4().as_u64_pair().1
 }
 
 /// In QEMU's range, and free.
