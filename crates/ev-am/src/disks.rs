@@ -1,6 +1,7 @@
 //! The VM's disks on this host: made once, opened, told their role by the record, and handed their links.
 
 mod change;
+mod cloud_init;
 mod grow;
 mod missing;
 mod prepared;

@@ -203,6 +203,9 @@ pub struct Devices {
     pub extras: Extras,
     #[serde(default, skip_serializing_if = "is_default")]
     pub trays: Trays,
+    /// The VM was created with other MAC addresses than the system on its disks knows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_new_macs: bool,
     /// The guest's generation ID is made from this number, which changes whenever its disks go back. `None`: it has no such ID.
     #[serde(default, skip_serializing_if = "is_default")]
     pub generation_seed: Option<u64>,
@@ -215,7 +218,7 @@ impl Devices {
     /// Whether a program needs [`FeatureLevel::GUESTS_OF_TODAY`] for them.
     #[must_use]
     pub fn are_of_today(&self) -> bool {
-        self.certificates_2023 || self.generation_seed.is_some()
+        self.certificates_2023 || self.has_new_macs || self.generation_seed.is_some()
     }
 
     /// Whether a program needs [`FeatureLevel::EXTRA_DEVICES`] for them.

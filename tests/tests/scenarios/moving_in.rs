@@ -40,7 +40,7 @@ fn by_ssh(lab: &TestLab, key: &Path, script: &str) -> Result<String, String> {
 }
 
 /// `place` is part of the path of the guest's first disk in its `/sys`.
-fn boots(descriptor: &str, place: &str) {
+fn boots(descriptor: &str, place: &str) -> (TestLab, tempfile::TempDir) {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);
     let folder = tempfile::tempdir().expect("a folder");
@@ -63,6 +63,7 @@ fn boots(descriptor: &str, place: &str) {
     let inside = pool.wait_vm("h1", "shop", "the agent's words", LIMIT, |vm| vm.inside.system.is_some()).inside;
     assert!(inside.addresses.iter().any(|address| address.to_string() == ADDRESS), "{inside:?}");
     assert_eq!(pool.wait_in_sync("h1", "shop", LIMIT).level, 2);
+    (lab, folder)
 }
 
 #[test]
@@ -86,6 +87,14 @@ fn debian_that_had_nvme_disks_boots() {
 }
 
 #[test]
-fn debian_that_had_virtio_disks_boots() {
-    boots(&descriptor(6, "virtio", "virtio"), "/virtio");
+fn debian_that_had_virtio_disks_boots_and_its_clone_has_a_network() {
+    let (lab, folder) = boots(&descriptor(6, "virtio", "virtio"), "/virtio");
+    let pool = Pool::of(&lab);
+    pool.ok("h1", &["vm-shutdown", "shop", "--wait"]);
+    pool.ok("h1", &["vm-snapshot", "shop", "--name", "first", "--wait"]);
+    pool.ok("h1", &["snapshot-clone", "shop", "first", "--name", "copy", "--wait"]);
+    pool.ok("h1", &["vm-start", "copy"]);
+    let said =
+        eventually("a login", LIMIT, || by_ssh(&lab, &folder.path().join("key"), "cat /sys/class/net/e*/address"));
+    assert_eq!(said.trim(), pool.vm("h1", "copy").nics[0].mac);
 }

@@ -109,7 +109,11 @@ impl Slot {
         let created = prepared.and_then(|()| match self.place {
             FIRMWARE_DISK_PLACE => firmware::create(&self.spec, initial, config.vm.config.devices.extras.secure_boot)
                 .map_err(|error| format!("{error:#}")),
-            _ => Disk::create(&self.spec, initial).map_err(|error| error.to_string()),
+            _ => {
+                super::cloud_init::adapt(&config.vm, &self.spec, initial)
+                    .map_err(|error| format!("cannot change the disk for cloud-init: {error}"))?;
+                Disk::create(&self.spec, initial).map_err(|error| error.to_string())
+            }
         });
         match created {
             Ok(()) => tracing::info!(disk = %self.spec.disk, ?initial, "the replica was created"),

@@ -72,6 +72,7 @@ pub fn hardware(call: &Call, old: &BackedUpVm, vm: VmId, notes: &mut Vec<String>
             nic.mac = then.mac;
         }
     }
+    config.devices.has_new_macs &= config.nics.first().map(|nic| nic.mac) != old.config.nics.first().map(|nic| nic.mac);
     for (disk, (place, then)) in config.disks.iter_mut().chain(&mut config.firmware_disk).zip(old.config.all_disks()) {
         if vm == old.id {
             disk.id = then.id;

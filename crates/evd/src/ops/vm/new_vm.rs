@@ -103,6 +103,7 @@ pub async fn config(
             has_offloads: state.features_at(unix_ms_now()) >= FeatureLevel::OFFLOADS,
             has_timers: request.windows && state.features_at(unix_ms_now()) >= FeatureLevel::EXTRA_DEVICES,
             extras: request.extras.into(),
+            has_new_macs: is_of_today && request.nics.first().is_some_and(|nic| nic.mac.is_none()),
             generation_seed: (is_of_today && request.windows).then(draw_seed),
             certificates_2023: is_of_today && request.extras.secure_boot && !has_variables,
             trays: if state.features_at(unix_ms_now()) >= FeatureLevel::CD_CHANGES {
@@ -120,6 +121,7 @@ pub fn copied(state: &PoolState, of: &VmConfig) -> Result<VmConfig, ApiError> {
     let mut config = of.clone();
     let is_of_today = state.features_at(unix_ms_now()) >= FeatureLevel::GUESTS_OF_TODAY;
     config.devices.generation_seed = (is_of_today && of.system == GuestSystem::Windows).then(draw_seed);
+    config.devices.has_new_macs = is_of_today;
     for disk in config.disks.iter_mut().chain(&mut config.firmware_disk) {
         // The copies lie in the default folder, and the guest has all of them from the beginning.
         (disk.id, disk.storages, disk.presence) = (DiskId(Uuid::new_v4()), BTreeMap::new(), Presence::Now);
