@@ -96,6 +96,9 @@ pub struct ImageUpload {
     /// Name of the uploaded file, by which its job is shown.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
+    /// Which size of an appliance is imported. Absent: its default size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub configuration: Option<String>,
     /// Continues an upload that broke off: as many bytes as have arrived. The request brings the rest of the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,

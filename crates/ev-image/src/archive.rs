@@ -8,7 +8,7 @@ use std::path::Path;
 use crate::description::{Description, Notes};
 use crate::files::Files;
 use crate::kind::{self, Looks};
-use crate::ovf::Machine;
+use crate::ovf::{Machine, OvfError};
 use crate::text::{self, has_ending, shown};
 use crate::{HEAD_BYTES, ImageError, Source, XvaError, manifest, tar_list, xva};
 
@@ -79,6 +79,19 @@ pub fn is_archive(path: &Path) -> Result<bool, ImageError> {
 }
 
 impl Contents {
+    /// Chooses one of the sizes of an appliance. `whole` names the file in an error.
+    pub(crate) fn in_size(self, whole: &Source, configuration: Option<&str>) -> Result<Self, ImageError> {
+        match self {
+            _ if configuration.is_none() => Ok(self),
+            Self::Machine(mut ova) => {
+                ova.description = ova.files.describe(&ova.name, configuration)?;
+                ova.machine = ova.description.machine.clone();
+                Ok(Self::Machine(ova))
+            }
+            Self::Disk(..) | Self::Xva(_) => Err(whole.refuse(OvfError::OneSize.into())),
+        }
+    }
+
     pub(crate) fn of_archive(path: &Path) -> Result<Self, ImageError> {
         let mut files = Files { whole: path.into(), entries: BTreeMap::new() };
         tar_list::each(&path.into(), |name, source| {
@@ -128,7 +141,7 @@ impl Ova {
     }
 
     pub(crate) fn of(files: Files, name: String) -> Result<Self, ImageError> {
-        let description = files.describe(&name)?;
+        let description = files.describe(&name, None)?;
         Ok(Self { machine: description.machine.clone(), files, name, description })
     }
 

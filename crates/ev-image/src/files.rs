@@ -224,13 +224,16 @@ impl Files {
         self.find(from, &format!("{stem}.mf")).ok()
     }
 
-    pub(crate) fn describe(&self, name: &str) -> Result<Description, ImageError> {
-        describe(&self.text(name)?).map_err(|reason| self.refuse(reason))
+    pub(crate) fn describe(&self, name: &str, configuration: Option<&str>) -> Result<Description, ImageError> {
+        describe(&self.text(name)?, configuration).map_err(|reason| self.refuse(reason))
     }
 }
 
 /// Reads an OVF file or a `.vmx` file.
-pub(crate) fn describe(text: &str) -> Result<Description, Refusal> {
+pub(crate) fn describe(text: &str, configuration: Option<&str>) -> Result<Description, Refusal> {
     let is_vmx = !text.trim_start().starts_with('<') && vmx::is_vmx(text);
-    Ok(if is_vmx { vmx::describe(text)? } else { ovf::describe(text)? })
+    if is_vmx && configuration.is_some() {
+        return Err(OvfError::OneSize.into());
+    }
+    Ok(if is_vmx { vmx::describe(text)? } else { ovf::describe_size(text, configuration)? })
 }

@@ -41,23 +41,33 @@ impl Preview {
     /// # Errors
     /// It can't be read, or would be refused.
     pub fn of(path: &Path) -> Result<Self, ImageError> {
+        Self::of_size(path, None)
+    }
+
+    /// Does the same as [`Self::of`] for one of the sizes of an appliance.
+    ///
+    /// # Errors
+    /// As [`Self::of`], or there is no such size.
+    pub fn of_size(path: &Path, configuration: Option<&str>) -> Result<Self, ImageError> {
+        let sized = |contents: Contents| contents.in_size(&path.into(), configuration);
         if path.is_dir() {
             let files = Files::of_folder(path, path)?;
             if let Some((ovf, vmx)) = files.ovf_and_vmx() {
                 return Err(files.refuse(Refusal::OvfAndVmx { ovf, vmx }));
             }
-            return Self::of_files(Contents::of(files)?);
+            return Self::of_files(sized(Contents::of(files)?)?);
         }
         let source = Source::from(path);
         let name = text::decode(path.file_name().unwrap_or_default().as_encoded_bytes());
         let looks = kind::looks_with_name(&source.head(HEAD_BYTES)?, &name).map_err(|reason| source.refuse(reason))?;
         let found = match looks {
             Looks::Ovf | Looks::Vmx => {
-                return Self::of_files(Contents::Machine(Box::new(Ova::of(beside(path, &name)?, name)?)));
+                return Self::of_files(sized(Contents::Machine(Box::new(Ova::of(beside(path, &name)?, name)?)))?);
             }
-            Looks::DescriptionOnly => return Self::of_files(Contents::Disk(beside(path, &name)?, name)),
-            Looks::Archive => found_in(&Contents::of_archive(path)?)?,
-            Looks::Compressed(program) => found_compressed(&source, program)?,
+            Looks::DescriptionOnly => return Self::of_files(sized(Contents::Disk(beside(path, &name)?, name))?),
+            Looks::Archive => found_in(&sized(Contents::of_archive(path)?)?)?,
+            Looks::Compressed(program) => found_compressed(&source, program, configuration)?,
+            _ if configuration.is_some() => return Err(source.refuse(crate::ovf::OvfError::OneSize.into())),
             other => {
                 other.format().map_err(|reason| source.refuse(reason))?;
                 // A user can have the right to read a file, but not to list its folder.
@@ -158,7 +168,7 @@ fn image_bytes(source: &Source) -> Result<u64, ImageError> {
 }
 
 /// Unpacks only the beginning, where OVA and XVA files have their description. The host judges all else.
-fn found_compressed(source: &Source, program: &str) -> Result<Found, ImageError> {
+fn found_compressed(source: &Source, program: &str, configuration: Option<&str>) -> Result<Found, ImageError> {
     let mut command = Command::new(program);
     command.arg("-dc").stdin(source.open()?.file).stdout(Stdio::piped()).stderr(Stdio::null());
     let Ok(mut child) = command.spawn() else { return Ok(Found::Unknown) };
@@ -183,7 +193,8 @@ fn found_compressed(source: &Source, program: &str) -> Result<Found, ImageError>
             && entry.size() == crate::unpack::length(&bytes)
         {
             let text = text::decode(&bytes);
-            let described = if is_xva { xva::describe(&text).map_err(Into::into) } else { files::describe(&text) };
+            let described =
+                if is_xva { xva::describe(&text).map_err(Into::into) } else { files::describe(&text, configuration) };
             return described.map(|found| Found::Machine(Box::new(found))).map_err(|reason| source.refuse(reason));
         }
     }

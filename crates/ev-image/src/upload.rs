@@ -57,14 +57,30 @@ impl ImageTool {
         folder: &Path,
         progress: &(dyn Fn(u64, u64) + Send + Sync),
     ) -> Result<Imported, ImageError> {
+        self.import_size(upload, None, folder, progress).await
+    }
+
+    /// Does the same as [`Self::import`] for one of the sizes of an appliance.
+    ///
+    /// # Errors
+    /// As [`Self::import`], or there is no such size.
+    pub async fn import_size(
+        &self,
+        upload: &Path,
+        configuration: Option<String>,
+        folder: &Path,
+        progress: &(dyn Fn(u64, u64) + Send + Sync),
+    ) -> Result<Imported, ImageError> {
         let file = self.unpack(vec![upload.into()], &folder.join("unpacked"), DISK_BYTES_MAX, progress).await?;
         let disk = if is_archive(&file.path)? {
             let (archive, path) = (file.clone(), folder.join("0.raw"));
             if let Some(image) = blocking(&file, move || cloud_init::import(&archive, path)).await? {
                 return Ok(Imported { format: image.format, images: vec![image], description: None });
             }
-            let path = file.path.clone();
-            match blocking(&file, move || Contents::of_archive(&path)).await? {
+            let whole = file.clone();
+            match blocking(&file, move || Contents::of_archive(&whole.path)?.in_size(&whole, configuration.as_deref()))
+                .await?
+            {
                 Contents::Machine(ova) => return self.import_machine(*ova, folder, progress).await,
                 Contents::Xva(description) => return import_xva(file, description, folder, progress).await,
                 Contents::Disk(files, name) => {

@@ -150,9 +150,12 @@ pub struct Uplink {
 }
 
 /// Where in a file a request begins.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Offset {
     pub offset: u64,
+    /// The chosen size of an appliance.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub configuration: Option<String>,
 }
 
 /// A converted image that becomes a replica of a VM that is about to be made.

@@ -155,7 +155,7 @@ async fn a_request_that_failed_after_its_first_step_is_not_taken_for_done() {
 }
 
 fn upload_to(host: &Host, name: &str) -> UploadImage {
-    let to = ImageUpload { host: host.name.clone(), name: name.to_owned(), offset: None };
+    let to = ImageUpload { configuration: None, host: host.name.clone(), name: name.to_owned(), offset: None };
     UploadImage { id: Uuid::new_v4().to_string(), to }
 }
 

@@ -83,7 +83,10 @@ fn library_file(hash: &str, offset: Option<usize>) -> UploadLibraryFile {
 
 fn image(host: &Host, id: Uuid, offset: Option<usize>) -> UploadImage {
     let offset = offset.map(|offset| offset.try_into().unwrap());
-    UploadImage { id: id.to_string(), to: ImageUpload { host: host.name.clone(), name: String::new(), offset } }
+    UploadImage {
+        id: id.to_string(),
+        to: ImageUpload { configuration: None, host: host.name.clone(), name: String::new(), offset },
+    }
 }
 
 fn image_upload(host: &Host, id: Uuid) -> ShowImageUpload {

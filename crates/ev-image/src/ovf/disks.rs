@@ -49,7 +49,12 @@ pub(super) fn read(package: &Package, system: &Element, items: &[Item], notes: &
     drives.sort_by_cached_key(|(item, _)| item.map(|item| place(items, &order, item)));
     // The disks of an appliance's other sizes are left out on purpose.
     let of_other_sizes = named_by_other_sizes(package, system);
-    for (place, disk) in declared.iter().enumerate().filter(|(_, disk)| !of_other_sizes.contains(&disk.id)) {
+    // A blank disk that no drive uses is only a pattern.
+    let has_data =
+        |disk: &DeclaredDisk<'_>| ["fileref", "parentref"].iter().any(|name| disk.element.attribute(name).is_some());
+    for (place, disk) in
+        declared.iter().enumerate().filter(|(_, disk)| has_data(disk) && !of_other_sizes.contains(&disk.id))
+    {
         let medium = Medium::Disk(place);
         let is_same =
             |other: Medium<'_>| other == medium || matches!(other, Medium::File(name) if Some(name) == file_of(medium));

@@ -12,7 +12,7 @@ mod write;
 
 use ev_types::vm::{DISKS_MAX, Extras, Firmware, GuestSystem, NICS_MAX, NicModel};
 
-pub use read::{describe, named_files, read};
+pub use read::{describe, describe_size, named_files, read};
 pub use write::{ExportedFile, write};
 
 /// Longest OVF file that is read, in bytes.
@@ -95,4 +95,8 @@ pub enum OvfError {
         "its disk {disk} has only the changes since another disk; delete the VM's snapshots, then export the VM again"
     )]
     OnlyChanges { disk: String },
+    #[error("it has no configurations to choose from; import it without one")]
+    OneSize,
+    #[error("it has no configuration {wanted:?}; choose one of these: {}", known.join(", "))]
+    NoSuchSize { wanted: String, known: Vec<String> },
 }

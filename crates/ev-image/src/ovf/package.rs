@@ -2,12 +2,14 @@
 
 use super::{FILES_MAX, OVF_BYTES_MAX, OvfError};
 use crate::description::DeclaredFile;
-use crate::text::is_true;
+use crate::text::{is_true, shown};
 use crate::xml::{self, Element};
 
 /// An OVF file of any version.
 pub(super) struct Package {
     pub envelope: Element,
+    /// The size that a person has chosen.
+    chosen: Option<String>,
 }
 
 /// A `Disk` of the `DiskSection`.
@@ -23,7 +25,7 @@ impl Package {
         }
         let mut envelope = xml::parse(text).map_err(OvfError::NotUnderstood)?;
         name_by_type(&mut envelope);
-        let package = Self { envelope };
+        let package = Self { envelope, chosen: None };
         if package.file_elements().count() > FILES_MAX {
             return Err(OvfError::TooManyFiles);
         }
@@ -68,8 +70,31 @@ impl Package {
         self.envelope.all("deploymentoptionsection").flat_map(|section| section.all("configuration"))
     }
 
-    /// The default size, or else the first one (DSP0243, "DeploymentOptionSection").
+    pub(super) fn configuration_ids(&self) -> impl Iterator<Item = &str> {
+        self.configurations().filter_map(|one| one.attribute("id"))
+    }
+
+    /// Chooses a size by its identity or its label.
+    pub(super) fn choose(&mut self, wanted: &str) -> Result<(), OvfError> {
+        let is_it = |name: &str| name.eq_ignore_ascii_case(wanted.trim());
+        let by_label = || self.configurations().find(|one| one.value("label").is_some_and(is_it))?.attribute("id");
+        let Some(id) = self.configuration_ids().find(|id| is_it(id)).or_else(by_label) else {
+            let known: Vec<String> = self.configuration_ids().map(shown).collect();
+            return Err(if known.is_empty() {
+                OvfError::OneSize
+            } else {
+                OvfError::NoSuchSize { wanted: shown(wanted), known }
+            });
+        };
+        self.chosen = Some(id.to_owned());
+        Ok(())
+    }
+
+    /// The chosen size, the default one, or else the first one (DSP0243, "DeploymentOptionSection").
     pub(super) fn configuration(&self) -> Option<&str> {
+        if self.chosen.is_some() {
+            return self.chosen.as_deref();
+        }
         let default = self.configurations().find(|one| one.attribute("default").is_some_and(is_true));
         default.or_else(|| self.configurations().next())?.attribute("id")
     }

@@ -33,7 +33,16 @@ pub fn read(text: &str) -> Result<Machine, OvfError> {
 /// # Errors
 /// As [`read`].
 pub fn describe(text: &str) -> Result<Description, OvfError> {
-    let (package, mut notes) = (Package::parse(text)?, Notes::default());
+    describe_size(text, None)
+}
+
+/// Does the same as [`describe`] for one of the sizes of an appliance. `None`: its default size.
+///
+/// # Errors
+/// As [`read`], or there is no such size.
+pub fn describe_size(text: &str, configuration: Option<&str>) -> Result<Description, OvfError> {
+    let (mut package, mut notes) = (Package::parse(text)?, Notes::default());
+    configuration.map(|wanted| package.choose(wanted)).transpose()?;
     let system = package.system()?;
     let hardware = system.at(&["virtualhardwaresection"]).ok_or(OvfError::NoMachine)?;
     let items = items::chosen(&package, hardware)?;
@@ -60,7 +69,7 @@ pub fn describe(text: &str) -> Result<Description, OvfError> {
     notes.controller(disks.controller.or_else(|| guest::is_of_xen(hardware).then_some(description::XEN)));
     note_devices(&items, &mut notes);
     note_files(&package, &machine, &disks.cds, &mut notes);
-    note_sections(&package, &mut notes);
+    note_sections(&package, configuration.is_none(), &mut notes);
     let macs = match &machine.own {
         Some(own) => (0..adapters.len()).map(|place| own.macs.get(place).cloned()).collect(),
         None => macs(system, &adapters),
@@ -156,9 +165,9 @@ fn note_files(package: &Package, machine: &Machine, cds: &[String], notes: &mut 
     notes.list("these files are not imported", others);
 }
 
-fn note_sections(package: &Package, notes: &mut Notes) {
-    if let Some(chosen) = package.configuration() {
-        let others = package.configurations().filter_map(|one| one.attribute("id")).filter(|id| *id != chosen);
+fn note_sections(package: &Package, is_default: bool, notes: &mut Notes) {
+    if let Some(chosen) = package.configuration().filter(|_| is_default) {
+        let others = package.configuration_ids().filter(|id| *id != chosen);
         notes.list(&format!("the appliance gets its default size, {:?}, and not", shown(chosen)), others);
     }
     let properties = package.properties();

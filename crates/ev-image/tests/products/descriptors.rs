@@ -207,3 +207,12 @@ fn other_valid_forms_of_one_vm_are_read() {
         matches!(read(&ovf(&[("<!--after-->", &deep)])), Err(OvfError::NotUnderstood(why)) if why.contains("nested"))
     );
 }
+
+#[test]
+fn unused_patterns_are_no_disks_and_a_person_chooses_among_the_sizes() {
+    let describe = |size| ev_image::ovf::describe_size(include_str!("sizes-to-choose-from.ovf"), size);
+    let mib = |size| describe(size).unwrap().machine.disks.iter().map(|disk| disk.size_bytes >> 20).collect::<Vec<_>>();
+    assert_eq!((mib(None), mib(Some(" Large"))), (vec![16, 32, 32], vec![160, 320, 320]));
+    assert!(describe(None).unwrap().notes.concat().contains("and not: large"));
+    assert!(describe(Some("huge")).unwrap_err().to_string().ends_with("small, large"));
+}

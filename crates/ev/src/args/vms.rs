@@ -70,6 +70,9 @@ pub struct VmImportArgs {
     /// Keep the MAC addresses of an exported VM. The old VM must not run any more
     #[arg(long)]
     pub keep_mac: bool,
+    /// For an appliance in several sizes: the one to import. --dry-run names them
+    #[arg(long, value_name = "NAME")]
+    pub configuration: Option<String>,
     /// Only show what the VM would get
     #[arg(long)]
     pub dry_run: bool,

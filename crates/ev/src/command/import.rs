@@ -30,18 +30,20 @@ struct Import {
     path: PathBuf,
     content: Content,
     found: Found,
+    configuration: Option<String>,
     /// Notes about settings that the import does not read.
     notes: Vec<String>,
 }
 
 impl Import {
     /// Reads what the file describes, so that a wrong one is refused before it is sent.
-    fn look(path: &Path) -> Result<Self, Failure> {
-        let preview = Preview::of(path).map_err(|error| Failure::local(error.to_string()))?;
+    fn look(path: &Path, configuration: Option<String>) -> Result<Self, Failure> {
+        let preview =
+            Preview::of_size(path, configuration.as_deref()).map_err(|error| Failure::local(error.to_string()))?;
         let notes = preview.unread_settings(path);
         let Preview { packed, found } = preview;
         let content = packed.map_or_else(|| Content::File(path.to_owned()), Content::Packed);
-        Ok(Self { path: path.to_owned(), content, found, notes })
+        Ok(Self { path: path.to_owned(), content, found, configuration, notes })
     }
 
     /// What the host will probably make of the file.
@@ -70,7 +72,11 @@ impl Import {
 }
 
 pub async fn import(client: &Client, format: Format, mut arguments: VmImportArgs) -> Result<(), Failure> {
-    let imports = arguments.images.iter().map(|path| Import::look(path)).collect::<Result<Vec<_>, _>>()?;
+    let imports = arguments
+        .images
+        .iter()
+        .map(|path| Import::look(path, arguments.configuration.clone()))
+        .collect::<Result<Vec<_>, _>>()?;
     // Several disks can belong to the same settings.
     let notes: BTreeSet<String> = imports.iter().flat_map(|import| &import.notes).cloned().collect();
     let driver_cd = arguments.hardware.driver_cd.take();
@@ -95,7 +101,7 @@ pub async fn import(client: &Client, format: Format, mut arguments: VmImportArgs
     let Request { mut new, mut plan, level, seed } = request(client, format, &arguments, converted).await?;
     plan.notes.extend(notes);
     if let (Some(seed), Some(last)) = (seed, new.disks.last_mut()) {
-        *last = upload_image(client, format, &Import::look(seed.path())?, &home).await?.0;
+        *last = upload_image(client, format, &Import::look(seed.path(), None)?, &home).await?.0;
     }
     let made = client.ask(CreateVm { new }).await?;
     output::show(format, &made, |made| format!("{}\n{}", vm::made_text(made), plan.text()))?;
@@ -208,7 +214,10 @@ async fn upload_image(
     let name = import.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let rest = |offset| {
         let name = if home.takes_names { name.clone() } else { String::new() };
-        UploadImage { id: place.clone(), to: ImageUpload { host: home.host.clone(), name, offset } }
+        UploadImage {
+            id: place.clone(),
+            to: ImageUpload { host: home.host.clone(), name, offset, configuration: import.configuration.clone() },
+        }
     };
     let question = || ShowImageUpload { id: place.clone(), on: on.clone() };
     let mut view = match upload(client, format, (&name, &import.content), rest, question).await? {

@@ -64,9 +64,11 @@ pub async fn image(call: Call, asked: UploadImage, request: Request) -> Result<R
     let host = images::host_for(&call, &to)?;
     let api = remote::api_of(&host)?;
     let upload = async {
-        match to.offset {
-            None | Some(0) => carry(&call, api, UploadImageHere { id }, request).await,
-            Some(offset) => carry(&call, api, ContinueImageHere { id, from: Offset { offset } }, request).await,
+        match (to.offset.unwrap_or(0), to.configuration.clone()) {
+            (0, None) => carry(&call, api, UploadImageHere { id }, request).await,
+            (offset, configuration) => {
+                carry(&call, api, ContinueImageHere { id, from: Offset { offset, configuration } }, request).await
+            }
         }
     };
     let answer = while_allowed(&call, UploadImage::ROW.action, upload).await?;
@@ -74,18 +76,18 @@ pub async fn image(call: Call, asked: UploadImage, request: Request) -> Result<R
 }
 
 pub async fn image_here(call: Call, asked: UploadImageHere, request: Request) -> Result<Response, Instead> {
-    take_image(&call, &asked.id, None, request).await
+    take_image(&call, &asked.id, Offset { offset: 0, configuration: None }, request).await
 }
 
 pub async fn rest_of_image_here(call: Call, asked: ContinueImageHere, request: Request) -> Result<Response, Instead> {
-    take_image(&call, &asked.id, Some(asked.from.offset), request).await
+    take_image(&call, &asked.id, asked.from, request).await
 }
 
-async fn take_image(call: &Call, id: &str, offset: Option<u64>, request: Request) -> Result<Response, Instead> {
+async fn take_image(call: &Call, id: &str, from: Offset, request: Request) -> Result<Response, Instead> {
     let (id, body) = (resolve::uuid(id)?, request.into_body());
-    let begun = images::receive_here(&call.app, id, part(offset, &body)).await;
+    let begun = images::receive_here(&call.app, id, part(Some(from.offset).filter(|offset| *offset > 0), &body)).await;
     let whole = pour(body, begun).await?;
-    Ok(Json(images::received_here(&call.app, id, whole)?).into_response())
+    Ok(Json(images::received_here(&call.app, id, whole, from.configuration)?).into_response())
 }
 
 pub async fn library_file(call: Call, asked: UploadLibraryFile, request: Request) -> Result<Response, Instead> {

@@ -176,11 +176,11 @@ impl Images {
     }
 
     /// Converts what was uploaded, in the background.
-    pub fn convert(&self, id: Uuid) {
+    pub fn convert(&self, id: Uuid, configuration: Option<String>) {
         self.set(id, ImageState::Converting { done_bytes: 0, total_bytes: 0 });
         let this = self.clone();
         tokio::spawn(async move {
-            let converted = this.convert_now(id).await;
+            let converted = this.convert_now(id, configuration).await;
             let _ = durable::remove_all(&this.workshop(id));
             let state = match converted {
                 Ok(state) => state,

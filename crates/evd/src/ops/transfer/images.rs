@@ -111,9 +111,14 @@ pub async fn receive_here(app: &App, id: Uuid, part: Part) -> Result<Turn<Staged
 }
 
 /// The image is whole: its conversion begins.
-pub fn received_here(app: &App, id: Uuid, whole: Turn<Staged>) -> Result<ImageView, ApiError> {
+pub fn received_here(
+    app: &App,
+    id: Uuid,
+    whole: Turn<Staged>,
+    configuration: Option<String>,
+) -> Result<ImageView, ApiError> {
     whole.finish(|staged| {
-        staged.convert();
+        staged.convert(configuration);
         Ok(())
     })?;
     show_here(app, id)

@@ -17,11 +17,16 @@ impl Images {
         self.folder.join(format!("{id}.work"))
     }
 
-    pub(super) async fn convert_now(&self, upload: Uuid) -> Result<ImageState, ApiError> {
+    pub(super) async fn convert_now(
+        &self,
+        upload: Uuid,
+        configuration: Option<String>,
+    ) -> Result<ImageState, ApiError> {
         let workshop = self.workshop(upload);
         std::fs::create_dir(&workshop).map_err(|error| disk_fault(&self.folder, &error))?;
         let progress = |done_bytes, total_bytes| self.set(upload, ImageState::Converting { done_bytes, total_bytes });
-        let imported = Box::pin(self.tool.import(&self.uploaded(upload), &workshop, &progress)).await;
+        let imported =
+            Box::pin(self.tool.import_size(&self.uploaded(upload), configuration, &workshop, &progress)).await;
         let Imported { format, mut images, mut description } =
             imported.map_err(|error| failed(error, "the image cannot be imported"))?;
         if let Some(description) = &mut description {

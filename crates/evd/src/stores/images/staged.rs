@@ -41,9 +41,9 @@ impl Staged {
     }
 
     /// The image is whole: its conversion begins.
-    pub fn convert(mut self) {
+    pub fn convert(mut self, configuration: Option<String>) {
         self.is_whole = true;
-        self.images.convert(self.id);
+        self.images.convert(self.id, configuration);
     }
 
     /// Zeroes become holes. `qemu-img measure` counts written zeroes as data, so the conversion would ask for too much
