@@ -2,11 +2,16 @@
 //!
 //! It is a FAT file system with the label `CIDATA`. A CD would do as well, but the kernels of some cloud images have no driver for it.
 
+mod keys;
+mod network;
+
 use std::io::{self, Cursor, Write};
 use std::path::PathBuf;
 
-use base64::Engine;
 use serde_json::{Value, json};
+use yaml_rust2::parser::{Event, Parser};
+
+pub use keys::public_keys;
 
 use crate::text::{self, shown};
 use crate::{ArchiveError, ImageError, ImportedImage, Source, tar_list};
@@ -31,6 +36,18 @@ pub enum SeedError {
     PrivateKey,
     #[error("it has no public key of SSH: give a file such as ~/.ssh/id_ed25519.pub")]
     NoKey,
+    #[error("the SSH key in line {0} is incomplete or damaged: copy the whole key again")]
+    BrokenKey(usize),
+    #[error("cloud-init can't read its YAML ({0}): correct that, and indent with spaces only")]
+    NoYaml(String),
+    #[error("{0:?} is no IP address")]
+    NoAddress(String),
+    #[error("{0:?} needs the length of its prefix, as in 192.0.2.7/24")]
+    NoPrefix(String),
+    #[error("no machine in that network can have the address {0}")]
+    ReservedAddress(String),
+    #[error("{0} can't be the router of {1}: give another address of the same network")]
+    UnreachableRouter(String, String),
 }
 
 /// A fixed address for the guest's first network adapter.
@@ -105,35 +122,44 @@ pub fn user_data(bytes: &[u8]) -> Result<String, SeedError> {
     let text = decoded(bytes)?.trim_start().to_owned();
     let beginnings = ["#cloud-", "#!", "#include", "## template:", "#part-handler", "content-type:", "mime-version:"];
     let first = shown(&text).to_ascii_lowercase();
+    if first.starts_with("#cloud-config") {
+        check_yaml(&text)?;
+    }
     if beginnings.iter().any(|beginning| first.starts_with(beginning)) { Ok(text) } else { Err(SeedError::NoUserData) }
 }
 
-/// The public keys in a file, each as a line of `authorized_keys`. The file can be OpenSSH's, or PuTTY's (RFC 4716).
-///
-/// # Errors
-/// It has none, or it has a private key.
-pub fn public_keys(bytes: &[u8]) -> Result<Vec<String>, SeedError> {
-    let text = decoded(bytes)?;
-    if text.contains("PRIVATE KEY-") || text.contains("PuTTY-User-Key-File") {
-        return Err(SeedError::PrivateKey);
-    }
-    let lines = text.replace("\\\n", "");
-    let lines = lines.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let keys: Vec<String> = if text.contains("BEGIN SSH2 PUBLIC KEY") {
-        let key: String = lines.filter(|line| !line.starts_with("----") && !line.contains(':')).collect();
-        kind_of_key(&key).map(|kind| format!("{kind} {key}")).into_iter().collect()
-    } else {
-        lines.filter(|line| line.split_whitespace().any(|word| kind_of_key(word).is_some())).map(Into::into).collect()
-    };
-    if keys.is_empty() { Err(SeedError::NoKey) } else { Ok(keys) }
+/// Only follows the syntax, so aliases are not expanded.
+fn check_yaml(text: &str) -> Result<(), SeedError> {
+    let mut parser = Parser::new_from_str(text);
+    let mut next = || parser.next_token().map(|(event, _)| event).map_err(|error| SeedError::NoYaml(error.to_string()));
+    while next()? != Event::StreamEnd {}
+    Ok(())
 }
 
-/// A key begins with the length and the name of its kind (RFC 4253, 6.6).
-fn kind_of_key(word: &str) -> Option<String> {
-    let key = base64::engine::general_purpose::STANDARD.decode(word).ok()?;
-    let (length, rest) = key.split_first_chunk()?;
-    let kind = std::str::from_utf8(rest.get(..usize::try_from(u32::from_be_bytes(*length)).ok()?)?).ok()?;
-    ["ssh-", "ecdsa-", "sk-"].iter().any(|beginning| kind.starts_with(beginning)).then(|| kind.to_owned())
+/// A file of an archive as the disk gets it. The console sends keys and addresses as the person has typed them.
+fn checked(name: &str, bytes: &[u8]) -> Result<String, SeedError> {
+    if name == USER_DATA {
+        return user_data(bytes);
+    }
+    let text = decoded(bytes)?;
+    let Ok(mut file) = serde_json::from_str::<Value>(&text) else { return check_yaml(&text).map(|()| text) };
+    let texts = |list: &Value| serde_json::from_value::<Vec<String>>(list.clone()).unwrap_or_default();
+    let keys = texts(&file["public-keys"]);
+    if !keys.is_empty() {
+        file["public-keys"] = public_keys(keys.join("\n").as_bytes())?.into();
+    }
+    if let Some(subnet) = file.pointer_mut("/config/0/subnets/0").filter(|subnet| subnet["netmask"].is_null())
+        && let Some(address) = subnet["address"].as_str().map(str::to_owned)
+    {
+        let (gateway, name_servers) =
+            (subnet["gateway"].as_str().map(str::to_owned), texts(&subnet["dns_nameservers"]));
+        let read = Address { mac: String::new(), address, gateway, name_servers }.checked()?;
+        (subnet["address"], subnet["dns_nameservers"]) = (read.address.into(), read.name_servers.into());
+        if let Some(gateway) = read.gateway {
+            subnet["gateway"] = gateway.into();
+        }
+    }
+    Ok(file.to_string())
 }
 
 /// Makes the disk at `path` of an archive that begins with `meta-data`, as the console sends it. `None`: it is another archive.
@@ -144,7 +170,7 @@ pub(crate) fn import(archive: &Source, path: PathBuf) -> Result<Option<ImportedI
         let known = [META_DATA, USER_DATA, NETWORK_CONFIG].into_iter().find(|known| *known == name);
         let Some(name) = known.filter(|name| files.is_empty() == (*name == META_DATA)) else { return Ok(false) };
         let bytes = source.head(FILE_BYTES_MAX + 1)?;
-        files.push((name, if name == USER_DATA { user_data(&bytes) } else { decoded(&bytes) }.map_err(refuse)?));
+        files.push((name, checked(name, &bytes).map_err(refuse)?));
         Ok(files.len() < 3)
     })?;
     if files.is_empty() {
@@ -203,9 +229,48 @@ mod tests {
             assert_eq!(public_keys(file), Ok(vec![line.clone()]));
         }
         assert_eq!(public_keys(b"-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA"), Err(SeedError::PrivateKey));
-        assert_eq!(public_keys(b"ssh-rsa lost"), Err(SeedError::NoKey));
+        assert_eq!(public_keys(b"nothing"), Err(SeedError::NoKey));
         assert_eq!(user_data(b"\xef\xbb\xbf\r\n#cloud-config\r\na: b\r\n").unwrap(), "#cloud-config\na: b\n");
         assert_eq!(user_data(b"users: []"), Err(SeedError::NoUserData));
         assert_eq!(user_data(&vec![b'#'; FILE_BYTES_MAX + 1]), Err(SeedError::TooLong));
+    }
+
+    #[test]
+    fn a_wrapped_key_is_joined_and_a_part_of_a_key_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        for kind in ["rsa", "ecdsa", "ed25519"] {
+            let path = folder.path().join(kind);
+            output("ssh-keygen", &["-q", "-t", kind, "-N", "", "-C", "a", "-f", path.to_str().unwrap()]);
+            let line = std::fs::read_to_string(path.with_extension("pub")).unwrap().replace(" a\n", "");
+            let wrapped = line.as_bytes().chunks(31).collect::<Vec<_>>().join(&b"\r\n"[..]);
+            let both = [&wrapped[..], b" anna\n", line.replace(' ', "\n").as_bytes()].concat();
+            assert_eq!(public_keys(&both), Ok(vec![format!("{line} anna"), line.clone()]));
+            let cut = format!("{line}\n{}\n{line}", &line[..line.len() - 8]);
+            assert_eq!(public_keys(cut.as_bytes()), Err(SeedError::BrokenKey(2)));
+        }
+    }
+
+    #[test]
+    fn settings_that_would_leave_a_guest_without_a_way_in_are_refused() {
+        for yaml in ["users:\n\t- name: anna\n", "a: [b\n", "a: b\n c: d\n"] {
+            assert!(
+                matches!(user_data(format!("#cloud-config\n{yaml}").as_bytes()), Err(SeedError::NoYaml(_))),
+                "{yaml}"
+            );
+        }
+        let read = |[address, gateway, servers]: [&str; 3]| {
+            let (gateway, name_servers) = (Some(gateway.into()), vec![servers.into()]);
+            let file = network_config(Address { mac: String::new(), address: address.into(), gateway, name_servers });
+            checked(NETWORK_CONFIG, file.to_string().as_bytes())
+        };
+        let clean = read(["10.0.3.4/24", "10.0.3.1", "10.0.3.1 10.0.3.2"]).unwrap();
+        assert_eq!(read([" 10.0.3.4 / 255.255.255.0", "10.0.3.1 ", "10.0.3.1; 10.0.3.2;"]).unwrap(), clean);
+        assert!(read(["2001:db8::7/64", "fe80::1", ""]).is_ok() && read(["10.0.3.0/32", "10.9.9.9", ""]).is_ok());
+        for address in
+            ["10.0.3.400/24", "10.0.3.4", "10.0.3.4/33", "10.0.3.255/24", "10.0.3.0/24", "10.0.3.1/24", "10.0.4.4/24"]
+        {
+            assert!(read([address, "10.0.3.1", ""]).is_err(), "{address}");
+        }
+        assert!(read(["10.0.3.4/24", "10.0.3,1", ""]).is_err() && read(["10.0.3.4/24", "10.0.3.1", "dns"]).is_err());
     }
 }

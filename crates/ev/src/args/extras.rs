@@ -1,6 +1,5 @@
 //! The options for kinds of devices, for devices that a VM gets only on request, and for cloud images.
 
-use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
@@ -80,26 +79,12 @@ pub struct CloudArgs {
     #[arg(long, value_name = "FILE")]
     pub cloud_init: Option<PathBuf>,
     /// For a cloud image: the address of its first network adapter, such as 192.0.2.7/24 [default: by DHCP]
-    #[arg(long, value_name = "ADDRESS/PREFIX", value_parser = with_prefix)]
+    #[arg(long, value_name = "ADDRESS/PREFIX")]
     pub address: Option<String>,
     /// Its router
-    #[arg(long, value_name = "ADDRESS", requires = "address", value_parser = address)]
-    pub gateway: Option<IpAddr>,
+    #[arg(long, value_name = "ADDRESS", requires = "address")]
+    pub gateway: Option<String>,
     /// Its name server, repeatable
-    #[arg(long, value_name = "ADDRESS", requires = "address", value_parser = address)]
-    pub dns: Vec<IpAddr>,
-}
-
-fn address(text: &str) -> Result<IpAddr, String> {
-    text.trim().parse().map_err(|_| "it is no IP address".to_owned())
-}
-
-fn with_prefix(text: &str) -> Result<String, String> {
-    let (host, prefix) = text.split_once('/').ok_or("add the length of its prefix, such as /24")?;
-    let host = address(host)?;
-    let bits_max = if host.is_ipv4() { 32 } else { 128 };
-    match prefix.trim().parse::<u8>() {
-        Ok(bits) if (1..=bits_max).contains(&bits) => Ok(format!("{host}/{bits}")),
-        Ok(_) | Err(_) => Err(format!("the length of its prefix is a number from 1 to {bits_max}, such as 24")),
-    }
+    #[arg(long, value_name = "ADDRESS", requires = "address")]
+    pub dns: Vec<String>,
 }

@@ -23,11 +23,12 @@ pub fn disk(name: &str, cloud: &CloudArgs, nics: &mut [String]) -> Result<Option
         Some(address) => Some(Address {
             mac: first_mac(nics)?.to_string(),
             address,
-            gateway: cloud.gateway.map(|gateway| gateway.to_string()),
-            name_servers: cloud.dns.iter().map(ToString::to_string).collect(),
+            gateway: cloud.gateway.clone(),
+            name_servers: cloud.dns.clone(),
         }),
         None => None,
     };
+    let address = address.map(Address::checked).transpose().map_err(|error| Failure::usage(error.to_string()))?;
     let seed = Seed::new(name, &Uuid::new_v4().to_string(), &keys.concat(), user_data, address);
     let write = || {
         let mut file = tempfile::Builder::new().prefix("cloud-init-").suffix(".raw").tempfile()?;
