@@ -15,7 +15,8 @@ use serde::{Deserialize, Serialize};
 ///   further devices, moves that keep both replicas good, the change of a machine type, alerts of drives, and upgrades of the pool.
 /// - 10 (2026-12): listings of backup targets as jobs, jobs that can be cancelled, restores over lost disks, the protection of backups
 ///   against a stolen token, drives that are known under any path, takeovers of guests that have not shut down, last hosts without a lease,
-///   events that name their job, alerts of clocks, filters of addresses, and CDs and keys for running guests.
+///   events that name their job, alerts of clocks, filters of addresses, CDs and keys for running guests, generation IDs,
+///   certificates of 2023, notes, and schedules for several days or VMs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -87,6 +88,8 @@ impl FeatureLevel {
     pub const INPUT: Self = Self(10);
     /// Guests get a generation ID and the certificates of 2023, and cloud-init learns of new MAC addresses.
     pub const GUESTS_OF_TODAY: Self = Self(10);
+    /// Notes, kept backups, schedules for several days or VMs, and users with a mail address as their name.
+    pub const FIRST_WEEK: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

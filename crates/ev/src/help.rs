@@ -4,7 +4,7 @@
 mod reference;
 
 use clap::error::ErrorKind;
-use clap::{Command, CommandFactory, Parser};
+use clap::{Command, CommandFactory, FromArgMatches};
 
 use crate::args::Arguments;
 
@@ -65,13 +65,20 @@ const GROUPS: [(&str, &str); 15] = [
 
 /// Reads the command line, or prints the help or an error and ends the program.
 pub fn parse() -> Arguments {
-    Arguments::try_parse().unwrap_or_else(|error| {
+    let matches = in_any_case(Arguments::command()).try_get_matches();
+    matches.and_then(|matches| Arguments::from_arg_matches(&matches)).unwrap_or_else(|error| {
         if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
             // Only the help pays for the groups. This call prints it, and ends the program.
             grouped(Arguments::command()).get_matches();
         }
         error.exit()
     })
+}
+
+/// Lets each choice among words ignore the letter case.
+fn in_any_case(command: Command) -> Command {
+    let fold = |arg: clap::Arg| if arg.get_action().takes_values() { arg.ignore_case(true) } else { arg };
+    command.mut_args(fold).mut_subcommands(in_any_case)
 }
 
 /// The commands of one group. `ev` must be built.
@@ -109,5 +116,12 @@ mod tests {
         commands.sort_unstable();
         listed.sort_unstable();
         assert_eq!(listed, commands);
+    }
+
+    #[test]
+    fn choices_are_read_in_any_letter_case() {
+        for line in ["ev user-add anna --role Administrator", "ev schedule-add x Backup", "ev vm-list --output JSON"] {
+            Arguments::from_arg_matches(&in_any_case(Arguments::command()).get_matches_from(line.split(' '))).unwrap();
+        }
     }
 }

@@ -552,6 +552,7 @@ impl Command {
             Self::VmRelease { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::Maintenance { change, .. } => change.needs(),
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
+            Self::UserSet { name, .. } if name.contains(['@', '+']) => FeatureLevel::FIRST_WEEK,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::Schedule { .. } => FeatureLevel::SCHEDULES,
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,

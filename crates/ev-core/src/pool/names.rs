@@ -18,3 +18,8 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
         Err(Refusal::BadName(name.to_owned()))
     }
 }
+
+/// A user's name can also be a mail address.
+pub(super) fn check_user_name(name: &str) -> Result<(), Refusal> {
+    check_name(&name.replace(['@', '+'], "_")).map_err(|_| Refusal::BadName(name.to_owned()))
+}

@@ -18,7 +18,8 @@ pub enum Refusal {
     #[error("there is no pool yet: make one with ev pool-create")]
     NoPool,
     #[error(
-        "{0:?} is no valid name: use 1 to 63 letters, digits, dots, dashes or underscores, beginning with a letter or digit"
+        "{0:?} is no valid name: use 1 to 63 letters from A to Z, digits, dots, dashes or underscores, \
+         beginning with a letter or digit"
     )]
     BadName(String),
     #[error("the name {0} is taken: choose another one")]

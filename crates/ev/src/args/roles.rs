@@ -65,7 +65,7 @@ impl From<RoleArg> for Role {
 /// `operator`, `operator:db01` for one VM, or `operator:label=shop` for all VMs with a label.
 fn role_on(text: &str) -> Result<RoleOn, String> {
     let (role, on) = text.split_once(':').map_or((text, None), |(role, on)| (role, Some(on)));
-    let role = RoleArg::from_str(role, false)
+    let role = RoleArg::from_str(role.trim(), true)
         .map_err(|_| format!("{role:?} is no role: there are viewer, operator and administrator"))?;
     Ok(RoleOn { role: role.into(), vm: on.map(str::to_owned) })
 }

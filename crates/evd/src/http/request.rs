@@ -17,6 +17,8 @@ use crate::errors::refuse;
 
 /// Largest JSON body. Uploads are streams and have no limit but the disk.
 const BODY_BYTES_MAX: usize = 1 << 20;
+/// A request with more words in another letter case is refused.
+const FOLDED_MAX: usize = 16;
 /// Longest time from a request's head to the end of its JSON body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -50,12 +52,30 @@ impl Asked {
     }
 
     pub fn read<R: Route>(self) -> Result<R, ApiError> {
-        Ok(R::of(self.key, read_query(&R::ROW, &self.query)?, read_body(&R::ROW, &self.body)?))
+        Ok(R::of(self.key.trim().to_owned(), read_query(&R::ROW, &self.query)?, read_body(&R::ROW, &self.body)?))
     }
 }
 
 fn read_body<T: DeserializeOwned>(row: &Row, body: &Value) -> Result<T, ApiError> {
-    read(body, &|field| is_said(row, body, field)).map_err(|wrong| wrong.in_words(row, allowed_in_body))
+    let mut body = body.clone();
+    if let Some(Value::String(name)) = body.get_mut("name").filter(|_| is_of_api(row)) {
+        *name = name.trim().to_owned();
+    }
+    let mut folded = 0;
+    loop {
+        let outcome = read(&body, &|field| is_said(row, &body, field));
+        match outcome {
+            Err(wrong) if folded < FOLDED_MAX && fold(&mut body, &wrong.field) => folded += 1,
+            outcome => return outcome.map_err(|wrong| wrong.in_words(row, allowed_in_body)),
+        }
+    }
+}
+
+/// Puts a word that was not understood into small letters, without outer spaces. Returns whether that has changed it.
+fn fold(body: &mut Value, field: &[String]) -> bool {
+    let Some(Value::String(word)) = body.pointer_mut(&format!("/{}", field.join("/"))) else { return false };
+    let folded = word.trim().to_ascii_lowercase();
+    std::mem::replace(word, folded) != *word
 }
 
 /// Clients of a newer version leave new fields empty, unless they need them. Hosts of a newer version always send theirs.

@@ -25,12 +25,18 @@ fn missing(kind: &str, text: &str, list: &str) -> ApiError {
         .hint(format!("{list} shows them"))
 }
 
-/// The same, with a hint at a name that differs only in its letter case or in spaces around it.
+/// The same, with a hint at a name that differs only in its letter case. A command must not delete what nobody has named.
 fn missing_among<'a>(mut names: impl Iterator<Item = &'a String>, kind: &str, text: &str, list: &str) -> ApiError {
     match names.find(|name| name.eq_ignore_ascii_case(text.trim())) {
         Some(name) => missing(kind, text, list).hint(format!("did you mean {name}?")),
         None => missing(kind, text, list),
     }
+}
+
+/// The user whom a typed name means. Phones begin it with a capital letter.
+pub fn user_name(state: &PoolState, typed: &str) -> String {
+    let mut alike = state.users.keys().filter(|name| name.eq_ignore_ascii_case(typed.trim()));
+    alike.next().filter(|_| alike.next().is_none()).map_or(typed.trim(), String::as_str).to_owned()
 }
 
 fn members(state: &PoolState, kind: MemberKind) -> impl Iterator<Item = &String> {
@@ -42,7 +48,7 @@ fn members(state: &PoolState, kind: MemberKind) -> impl Iterator<Item = &String>
 pub fn vm<'a>(state: &'a PoolState, text: &str) -> Result<&'a Vm, ApiError> {
     let found = match uuid_of(text) {
         Some(uuid) => state.vms.get(&VmId(uuid)),
-        None => state.vm_named(text),
+        None => state.vm_named(text.trim()),
     };
     found.ok_or_else(|| missing_among(state.vms.values().map(|vm| &vm.name), "VM", text, "ev vm-list"))
 }
@@ -98,7 +104,7 @@ fn member<'a>(state: &'a PoolState, text: &str, kind: MemberKind) -> Option<&'a 
     } else if let Some(uuid) = uuid_of(text) {
         state.members.values().find(|member| member.uuid == uuid)
     } else {
-        state.member_named(text)
+        state.member_named(text.trim())
     };
     found.filter(|member| member.kind == kind)
 }
@@ -123,7 +129,7 @@ pub fn network<'a>(state: &'a PoolState, text: &str) -> Result<&'a Network, ApiE
     let uuid = uuid_of(text);
     let found = state.networks.values().find(|network| match uuid {
         Some(uuid) => network.id.0 == uuid,
-        None => network.name == text,
+        None => network.name == text.trim(),
     });
     found.ok_or_else(|| {
         missing_among(state.networks.values().map(|network| &network.name), "network", text, "ev network-list")

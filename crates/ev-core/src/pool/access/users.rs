@@ -6,7 +6,7 @@ use super::second_factor::{SecondFactor, SignInCode};
 use crate::access::{Grant, Role, Scope, SignIn};
 use crate::pool::command::Outcome;
 use crate::pool::events::receivers::Sealed;
-use crate::pool::names::check_name;
+use crate::pool::names::check_user_name;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
 
@@ -123,7 +123,7 @@ impl PoolState {
         name: String,
         grants: Vec<Grant>,
     ) -> Result<Outcome, Refusal> {
-        check_name(&name)?;
+        check_user_name(&name)?;
         if self.users.len() >= USERS_MAX && !self.users.contains_key(&name) {
             return Err(Refusal::TooMany(USERS_MAX));
         }

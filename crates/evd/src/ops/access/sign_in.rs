@@ -20,7 +20,8 @@ use crate::pool::receivers::opened;
 use crate::pool::secrets::{hash, secret};
 
 /// A name that nobody has gets the same answer, after the same time.
-pub async fn sign_in(call: &Call, who: SignIn) -> Result<SignedIn, ApiError> {
+pub async fn sign_in(call: &Call, mut who: SignIn) -> Result<SignedIn, ApiError> {
+    who.user = crate::ops::resolve::user_name(&call.state(), &who.user);
     // People type a password into the wrong field. It must not get into the trail.
     let user = Some(who.user.clone()).filter(|user| call.state().users.contains_key(user)).unwrap_or_default();
     let signed_in = by_password(call, who).await;

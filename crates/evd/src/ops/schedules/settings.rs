@@ -44,7 +44,8 @@ pub fn plan(state: &PoolState, old: Option<&Plan>, how: &ScheduleSettings) -> Re
 }
 
 fn work(state: &PoolState, old: Option<&Work>, how: &ScheduleSettings) -> Result<Work, ApiError> {
-    let mut work = match (how.work.as_deref(), old) {
+    let asked = how.work.as_ref().map(|work| work.trim().to_ascii_lowercase());
+    let mut work = match (asked.as_deref(), old) {
         (asked, Some(old)) if asked.is_none_or(|asked| asked == old.to_string()) => old.clone(),
         (_, Some(old)) => return Err(wrong(format!("this schedule makes {old}s: add another one for other work"))),
         (Some("snapshot"), None) => Work::Snapshot { no_freeze: false },
