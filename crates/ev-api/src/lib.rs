@@ -41,6 +41,7 @@ pub mod storage;
 pub mod stream;
 pub mod tls;
 pub mod token;
+pub mod typed;
 pub mod upgrade;
 pub mod upload;
 pub mod user;

@@ -38,6 +38,7 @@ use crate::schedule::{ScheduleSettings, ScheduleView};
 use crate::snapshot::{SnapshotClone, SnapshotTake, SnapshotView, SnapshotsAsked};
 use crate::storage::{StorageRemove, StorageSet, StorageView};
 use crate::stream::{Line, StreamFrom};
+use crate::typed::{SizeRead, SizeTyped, VmDefaults};
 use crate::upgrade::{UpgradeBegin, UpgradePlan};
 use crate::user::{
     FirstCode, HandOver, InvitationAccept, PasswordAgain, Proof, RecoveryCodes, SecondFactorOffer, SignIn, SignedIn,
@@ -53,6 +54,10 @@ crate::routes! { documented
     ShowVersion: Get "/v1/version" -> VersionView, Open, Pool, Asked;
     /// Describes this API.
     ShowOpenApi: Get "/v1/openapi.json" -> Value, Open, Pool, Asked;
+    /// Reads a size as a person has typed it.
+    ReadSize: Get "/v1/size" {typed: SizeTyped} -> SizeRead, See, Part, Asked;
+    /// Says what a new VM gets if the person chooses nothing.
+    ShowVmDefaults: Get "/v1/vm-defaults" -> VmDefaults, See, Part, Asked;
 
     /// Shows the pool with its members, and what is wrong.
     ShowPool: Get "/v1/pool" -> PoolView, See, Part, MasterIfAny;

@@ -12,6 +12,7 @@ use ev_api::routes::{
     ChangeCd, ChangeDevices, ChangeVm, CreateVm, DeleteVm, ForceDeleteVm, ListDeletedVms, ListVms, PurgeVm, RestoreVm,
     ShowLibraryFile, ShowLibraryUpload, ShowVm, UploadLibraryFile,
 };
+use ev_api::typed::VM_DEFAULTS;
 use ev_api::vm::{BootSpec, CdChange, CdTime, CdView, CreatedVm, DiskSpec, Done, NicSpec, VmCreate, VmRestore, VmView};
 
 use super::confirm::confirm;
@@ -19,11 +20,6 @@ use super::upload::{Content, unreadable, upload};
 use crate::args::{BootArgs, DiskBusArg, Format, Hardware, VmCreateArgs, VmSetArgs};
 use crate::exit::Failure;
 use crate::output::{self, or_dash, table, word};
-
-/// What a new VM has if nothing else is said. The help of these options names the same numbers.
-const MEMORY_MIB: u32 = 1024;
-const VCPUS: u16 = 1;
-const START_ORDER: u32 = 100;
 
 pub async fn create(client: &Client, format: Format, mut arguments: VmCreateArgs) -> Result<(), Failure> {
     let count = arguments.existing.len() + arguments.disks.len();
@@ -59,8 +55,8 @@ pub async fn new(
 ) -> Result<VmCreate, Failure> {
     Ok(VmCreate {
         name,
-        vcpus: hardware.vcpus.unwrap_or(VCPUS),
-        memory_mib: hardware.memory.unwrap_or(MEMORY_MIB),
+        vcpus: hardware.vcpus.unwrap_or(VM_DEFAULTS.vcpus),
+        memory_mib: hardware.memory.unwrap_or(VM_DEFAULTS.memory_mib),
         cpu_model: hardware.cpu,
         uefi: hardware.uefi || hardware.extras.secure_boot || hardware.extras.tpm,
         windows: hardware.windows,
@@ -72,7 +68,7 @@ pub async fn new(
         driver_cd: given_file(client, format, hardware.driver_cd.as_deref()).await?,
         firmware_image: None,
         host: hardware.host,
-        start_order: hardware.start_order.unwrap_or(START_ORDER),
+        start_order: hardware.start_order.unwrap_or(VM_DEFAULTS.start_order),
         labels: hardware.labels,
         start: hardware.start,
     })

@@ -56,6 +56,8 @@ fn pool_wide(routes: Routes) -> Routes {
     routes
         .on(async |call, LocateMember { member, at }| crate::ops::members::locate::locate(&call, &member, at).await)
         .on(async |call, ShowPool {}| pool::show(&call).await)
+        .on(async |_, ReadSize { typed }| typed.read())
+        .on(async |_, ShowVmDefaults {}| Ok(ev_api::typed::VM_DEFAULTS))
         .on(async |call, RenewKeys {}| pool::renew_keys(&call).await)
         .on(async |call, ListEvents { since }| events::list(&call, since).await)
         .on(async |call, ListAlerts {}| events::alerts(&call).await)
