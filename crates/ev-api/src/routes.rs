@@ -34,7 +34,7 @@ use crate::pool::{
 };
 use crate::receiver::{ReceiverSet, ReceiverTested, ReceiverView, SnmpReaderSet, SnmpReaderView};
 use crate::route::Nothing;
-use crate::schedule::{ScheduleSettings, ScheduleView};
+use crate::schedule::{ScheduleRunning, ScheduleSettings, ScheduleView};
 use crate::snapshot::{SnapshotClone, SnapshotTake, SnapshotView, SnapshotsAsked};
 use crate::storage::{StorageRemove, StorageSet, StorageView};
 use crate::stream::{Line, StreamFrom};
@@ -129,6 +129,10 @@ crate::routes! { documented
     AddSchedule: Post "/v1/schedules/{name}" [name] (how: ScheduleSettings) -> Done, Administer, Pool, Master;
     /// Changes a schedule.
     ChangeSchedule: Put "/v1/schedules/{name}" [name] (how: ScheduleSettings) -> Done, Administer, Pool, Master;
+    /// Shows how the pool would read the settings of a new schedule, with all defaults.
+    PreviewSchedule: Get "/v1/schedule-preview" {how: ScheduleSettings} -> ScheduleView, See, Pool, MasterIfAny;
+    /// Runs a schedule now. Its regular runs keep their times.
+    RunSchedule: Post "/v1/schedules/{name}/run" [name] -> ScheduleRunning, Administer, Pool, Master;
     /// Removes a schedule. Its snapshots and backups stay.
     RemoveSchedule: Delete "/v1/schedules/{name}" [name] -> Done, Administer, Pool, Master;
 

@@ -13,7 +13,7 @@ pub struct ScheduleSettings {
     pub target: Option<String>,
     /// Snapshots do not ask the guest's agent to bring the file systems to rest.
     pub no_freeze: Option<bool>,
-    /// For this VM.
+    /// For this VM, or for several with commas between their names.
     pub vm: Option<String>,
     /// For all VMs that have this label at the time of a run.
     pub label: Option<String>,
@@ -23,7 +23,7 @@ pub struct ScheduleSettings {
     pub every: Option<String>,
     /// The local time. Default: `02:00`.
     pub at: Option<String>,
-    /// The day of the week or month. Default: `Sunday` or `1`.
+    /// The days of the week, such as `mon-fri`, or the day of the month. Default: `Sunday` or `1`.
     pub on: Option<String>,
     /// Such as `Europe/Berlin`. Default: the time zone of the pool master.
     pub time_zone: Option<String>,
@@ -56,4 +56,13 @@ pub struct ScheduleView {
     pub is_running: bool,
     /// Runs that have failed or are late, and other things that a person should correct.
     pub troubles: Vec<String>,
+}
+
+/// An extra run of a schedule.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ScheduleRunning {
+    pub jobs: Vec<u64>,
+    pub notes: Vec<String>,
+    /// Why the runs of some VMs could not begin. The schedule tries them again.
+    pub failures: Vec<String>,
 }

@@ -32,7 +32,7 @@ const GROUPS: [(&str, &str); 15] = [
          backup-undelete backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
          backup-target-confirm backup-target-undo backup-target-remove",
     ),
-    ("Schedules", "schedule-list schedule-add schedule-set schedule-remove"),
+    ("Schedules", "schedule-list schedule-add schedule-set schedule-run schedule-remove"),
     ("Drills", "drill drill-list drill-show"),
     ("Networks", "network-list network-show network-add network-set network-filter network-remove"),
     (

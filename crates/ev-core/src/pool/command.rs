@@ -554,7 +554,7 @@ impl Command {
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
             Self::UserSet { name, .. } if name.contains(['@', '+']) => FeatureLevel::FIRST_WEEK,
             Self::Drill { .. } => FeatureLevel::DRILLS,
-            Self::Schedule { .. } => FeatureLevel::SCHEDULES,
+            Self::Schedule { change, .. } => change.needs(),
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,
             Self::Storages { change: StorageChange::Rename { .. } } => FeatureLevel::KNOWN_DRIVES,
             Self::Job { kind, begin, .. } => kind.needs(begin.as_deref()),

@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Author, BackupId, Command, JobKind, Outcome, PoolState, Refusal, check_name};
 use crate::access::Scope;
+use crate::features::FeatureLevel;
 use crate::ids::{SnapshotId, VmId};
-use crate::schedules::{Keep, Timing};
+use crate::schedules::{Every, Keep, Timing};
 
 /// Most schedules of a pool; one more is refused.
 const SCHEDULES_MAX: usize = 200;
@@ -32,6 +33,9 @@ pub struct Schedule {
 pub struct Plan {
     pub work: Work,
     pub scope: Scope,
+    /// The other VMs, if `scope` is the first of several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_vms: Vec<VmId>,
     pub timing: Timing,
     pub keep: Keep,
 }
@@ -105,6 +109,22 @@ pub enum ScheduleChange {
         was: Run,
         run: Run,
     },
+}
+
+impl Plan {
+    /// The VMs that a person has named. They can have been deleted since.
+    pub fn named_vms(&self) -> impl Iterator<Item = VmId> {
+        let first = if let Scope::Vm(id) = self.scope { Some(id) } else { None };
+        first.into_iter().chain(self.more_vms.iter().copied())
+    }
+}
+
+impl ScheduleChange {
+    pub(super) fn needs(&self) -> FeatureLevel {
+        let (Self::Add { plan } | Self::Set { plan }) = self else { return FeatureLevel::SCHEDULES };
+        let has_several = !plan.more_vms.is_empty() || matches!(plan.timing.every, Every::Weekdays(_));
+        if has_several { FeatureLevel::FIRST_WEEK } else { FeatureLevel::SCHEDULES }
+    }
 }
 
 impl Schedule {

@@ -13,6 +13,7 @@ mod retention;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod weekdays;
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,7 @@ impl Plan {
         let is_chosen = |vm: &&Vm| match &self.scope {
             Scope::Pool => true,
             Scope::Label(label) => vm.labels.contains(label),
-            Scope::Vm(id) => vm.id == *id,
+            Scope::Vm(_) => self.named_vms().any(|id| id == vm.id),
         };
         state.vms.values().filter(is_chosen).map(|vm| vm.id).collect()
     }

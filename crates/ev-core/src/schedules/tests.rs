@@ -16,7 +16,7 @@ const SNAPSHOTS: Work = Work::Snapshot { no_freeze: false };
 
 fn plan(work: Work, last: u16) -> Plan {
     let timing = Timing { every: Every::Seconds(3_600), at: (0, 0), zone: "UTC".to_owned() };
-    Plan { work, scope: Scope::Vm(vm_id(1)), timing, keep: Keep { last, ..Keep::default() } }
+    Plan { work, more_vms: Vec::new(), scope: Scope::Vm(vm_id(1)), timing, keep: Keep { last, ..Keep::default() } }
 }
 
 fn command(change: ScheduleChange) -> Command {

@@ -7,13 +7,14 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp, Zoned};
 use serde::{Deserialize, Serialize};
 
+use super::weekdays;
+
 const HOUR_S: u32 = 3_600;
 const DAY_S: u32 = 24 * HOUR_S;
 /// A shorter interval is refused.
 const INTERVAL_S_MIN: u32 = 5;
 /// Each schedule has a run within this number of days.
 const SEARCHED_DAYS: usize = 33;
-const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 
 /// The times of a schedule's runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,8 @@ pub enum Every {
     Day,
     /// Monday is 0.
     Week(i8),
+    /// Several days of each week. Bit 0 is Monday.
+    Weekdays(u8),
     /// A month without this day uses its last day.
     Month(i8),
 }
@@ -45,9 +48,9 @@ pub enum TimingFault {
         "{0:?} is no interval: give hour, day, week, month, or a time from 5s on that divides a day, such as 15m or 6h"
     )]
     Interval(String),
-    #[error("{0:?} is no time of day: give hours and minutes from 00:00 to 23:59")]
+    #[error("{0:?} is no time of day: give hours and minutes from 00:00 to 23:59, or a time such as 2am")]
     Time(String),
-    #[error("{0:?} is no day of the week: give a name such as Sunday")]
+    #[error("{0:?} is no day of the week: give names such as Sunday, mon,wed or mon-fri")]
     Weekday(String),
     #[error("{0:?} is no day of the month: give a number from 1 to 31")]
     DayOfMonth(String),
@@ -63,6 +66,7 @@ impl Every {
             Self::Seconds(seconds) => seconds,
             Self::Day => 24 * HOUR_S,
             Self::Week(_) => 7 * 24 * HOUR_S,
+            Self::Weekdays(days) => 7 * 24 * HOUR_S / days.count_ones().max(1),
             Self::Month(_) => 31 * 24 * HOUR_S,
         };
         seconds(self) < seconds(other)
@@ -78,6 +82,7 @@ impl Every {
             "day" | "daily" | "1d" | "24h" => Self::Day,
             "week" | "weekly" | "1w" | "7d" => Self::Week(6),
             "month" | "monthly" => Self::Month(1),
+            days if weekdays::parse(days).is_some() => return Self::Week(0).on(days),
             _ => {
                 // A capital M can mean months.
                 let time = text.trim().parse::<SignedDuration>().ok().filter(|_| !text.contains('M'));
@@ -96,10 +101,9 @@ impl Every {
         let day = text.trim().to_lowercase();
         match self {
             Self::Seconds(_) | Self::Day => Err(TimingFault::NeedlessDay),
-            Self::Week(_) => {
-                let found =
-                    (0..).zip(WEEKDAYS).find(|(_, name)| day.len() > 1 && name.to_lowercase().starts_with(&day));
-                found.map(|(number, _)| Self::Week(number)).ok_or_else(|| TimingFault::Weekday(text.to_owned()))
+            Self::Week(_) | Self::Weekdays(_) => {
+                let days = weekdays::parse(text).ok_or_else(|| TimingFault::Weekday(text.to_owned()))?;
+                Ok((0..7).find(|day| days == 1 << day).map_or(Self::Weekdays(days), Self::Week))
             }
             Self::Month(_) => {
                 let number = day.parse::<i8>().ok().filter(|number| (1..=31).contains(number));
@@ -113,7 +117,8 @@ impl Every {
     pub fn day(self) -> Option<String> {
         match self {
             Self::Seconds(_) | Self::Day => None,
-            Self::Week(day) => WEEKDAYS.get(usize::try_from(day).ok()?).map(|name| (*name).to_owned()),
+            Self::Week(day) => Some(weekdays::names(1 << day.rem_euclid(7))),
+            Self::Weekdays(days) => Some(weekdays::names(days)),
             Self::Month(day) => Some(day.to_string()),
         }
     }
@@ -127,6 +132,7 @@ impl Every {
         match self {
             Self::Seconds(_) | Self::Day => true,
             Self::Week(day) => date.weekday().to_monday_zero_offset() == day,
+            Self::Weekdays(days) => days >> date.weekday().to_monday_zero_offset() & 1 == 1,
             Self::Month(day) => date.day() == day.min(date.days_in_month()),
         }
     }
@@ -138,20 +144,30 @@ impl fmt::Display for Every {
             Self::Seconds(HOUR_S) => f.write_str("hour"),
             Self::Seconds(seconds) => write!(f, "{:#}", SignedDuration::from_secs(i64::from(*seconds))),
             Self::Day => f.write_str("day"),
-            Self::Week(_) => f.write_str("week"),
+            Self::Week(_) | Self::Weekdays(_) => f.write_str("week"),
             Self::Month(_) => f.write_str("month"),
         }
     }
 }
 
 impl Timing {
-    /// Reads `2:30` or `02:30`.
+    /// Reads `2:30`, `02.30`, `2am` or `2:30 PM`.
     ///
     /// # Errors
     /// The text is no time of day.
     pub fn parse_time(text: &str) -> Result<(i8, i8), TimingFault> {
         let below = |part: &str, end: i8| part.parse::<i8>().ok().filter(|number| (0..end).contains(number));
-        let time = text.trim().split_once(':').and_then(|(hour, minute)| below(hour, 24).zip(below(minute, 60)));
+        let plain = text.to_ascii_lowercase().replace(".m.", "m");
+        let half = [("am", 0), ("pm", 12)]
+            .into_iter()
+            .find_map(|(name, hours)| Some((plain.trim().strip_suffix(name)?, hours)));
+        let clock = half.map_or(plain.as_str(), |(clock, _)| clock).trim();
+        // 2.5 can mean half past two.
+        let parts = clock.split_once(':').or_else(|| clock.split_once('.').filter(|(_, minute)| minute.len() == 2));
+        let time = parts.or(half.map(|_| (clock, "0"))).and_then(|(hour, minute)| {
+            let hour = half.map_or(below(hour, 24), |(_, hours)| below(hour, 13).map(|hour| hour % 12 + hours));
+            hour.zip(below(minute, 60))
+        });
         time.ok_or_else(|| TimingFault::Time(text.to_owned()))
     }
 
@@ -204,7 +220,7 @@ impl fmt::Display for Timing {
             Every::Seconds(HOUR_S) => write!(f, "every hour at minute {} ({zone})", self.at.1),
             Every::Seconds(_) => write!(f, "every {every} from {time} ({zone})"),
             Every::Day => write!(f, "every day at {time} ({zone})"),
-            Every::Week(_) => write!(f, "every {day} at {time} ({zone})"),
+            Every::Week(_) | Every::Weekdays(_) => write!(f, "every {day} at {time} ({zone})"),
             Every::Month(_) => write!(f, "every month on day {day} at {time} ({zone})"),
         }
     }
@@ -260,11 +276,21 @@ mod tests {
         for text in ["", "0s", "1s", "7h", "-1h", "1M", "48h", "often"] {
             assert!(Every::parse(text).is_err(), "{text}");
         }
-        for text in ["", "24:00", "2:60", "2:30 pm"] {
+        for text in ["", "24:00", "2:60", "14:30 pm"] {
             assert!(Timing::parse_time(text).is_err(), "{text}");
         }
         for (every, day) in [(Every::Day, "1"), (Every::Week(0), "s"), (Every::Month(1), "32")] {
             assert!(every.on(day).is_err(), "{day}");
         }
+    }
+
+    #[test]
+    fn times_are_read_as_people_say_them_and_working_days_leave_out_the_weekend() {
+        let times = ["2am", "02.30", "2:30 PM", "12am", "12 p.m."].map(Timing::parse_time);
+        assert_eq!(times, [(2, 0), (2, 30), (14, 30), (0, 0), (12, 0)].map(Ok));
+        assert!(["13pm", "2.5", "am"].iter().all(|text| Timing::parse_time(text).is_err()));
+        let timing = Timing { every: Every::parse("mon-fri").unwrap(), at: (0, 0), zone: String::new() };
+        // Day 0 was a Thursday.
+        assert_eq!([0, 1, 4].map(|day| timing.next_after(day * 86_400_000, &TimeZone::UTC) / 86_400_000), [1, 4, 5]);
     }
 }

@@ -36,6 +36,12 @@ times a day."
         #[command(flatten)]
         settings: Box<ScheduleArgs>,
     },
+    /// Run a schedule now; its regular runs keep their times
+    #[command(name = "schedule-run")]
+    Run {
+        /// As `ev schedule-list` shows it
+        name: String,
+    },
     /// Remove a schedule, and keep its snapshots and backups
     #[command(name = "schedule-remove")]
     Remove {
@@ -46,9 +52,9 @@ times a day."
 
 #[derive(Debug, Args)]
 pub struct ScheduleArgs {
-    /// For this VM
+    /// For this VM, repeatable
     #[arg(long, conflicts_with_all = ["label", "all"])]
-    pub vm: Option<String>,
+    pub vm: Vec<String>,
     /// For all VMs with this label, also future ones
     #[arg(long, conflicts_with = "all")]
     pub label: Option<String>,
@@ -61,10 +67,10 @@ pub struct ScheduleArgs {
     /// hour, day, week, month, or a time that divides a day, such as 15m or 6h
     #[arg(long, value_name = "INTERVAL")]
     pub every: Option<String>,
-    /// The local time of a run
+    /// The local time of a run, such as 14:30 or 2am
     #[arg(long, value_name = "HH:MM")]
     pub at: Option<String>,
-    /// The day of the week or month, such as Sunday or 15
+    /// The days of the week or the day of the month, such as Sunday, mon-fri or 15
     #[arg(long, value_name = "DAY")]
     pub on: Option<String>,
     /// The time zone, such as Europe/Berlin

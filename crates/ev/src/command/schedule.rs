@@ -1,7 +1,7 @@
 //! `schedule-*`: regular snapshots, backups and drills.
 
 use ev_api::client::Client;
-use ev_api::routes::{AddSchedule, ChangeSchedule, ListSchedules, RemoveSchedule};
+use ev_api::routes::{AddSchedule, ChangeSchedule, ListSchedules, RemoveSchedule, RunSchedule};
 use ev_api::schedule::{ScheduleSettings, ScheduleView};
 
 use super::host::print_notes;
@@ -18,6 +18,16 @@ pub async fn run(client: &Client, format: Format, command: ScheduleCommand) -> R
             client.ask(ChangeSchedule { name, how: request(None, *settings) }).await?
         }
         ScheduleCommand::Remove { name } => client.ask(RemoveSchedule { name }).await?,
+        ScheduleCommand::Run { name } => {
+            let all = client.ask(RunSchedule { name }).await?;
+            output::show(format, &all, |all| {
+                format!("Jobs begun: {}. ev job-list shows the progress", all.jobs.len())
+            })?;
+            if !all.failures.is_empty() {
+                return Err(Failure::local(all.failures.join(". ")));
+            }
+            ev_api::vm::Done::noting(all.notes)
+        }
         ScheduleCommand::List => return output::show(format, client.ask(ListSchedules {}).await?.as_slice(), list),
     };
     print_notes(&done);
@@ -29,7 +39,7 @@ fn request(work: Option<String>, given: ScheduleArgs) -> ScheduleSettings {
         work,
         target: given.to,
         no_freeze: given.no_freeze,
-        vm: given.vm,
+        vm: (!given.vm.is_empty()).then(|| given.vm.join(",")),
         label: given.label,
         all: Some(given.all),
         every: given.every,

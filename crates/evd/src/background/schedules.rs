@@ -3,16 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ev_api::ApiError;
-use ev_core::ids::VmId;
-use ev_core::pool::{Author, Command, JobKind, SnapshotChange};
-use ev_core::schedules::{Made, Run, Schedule, ScheduleChange, Step, Work, snapshot_name};
+use ev_core::pool::{Author, Command, SnapshotChange};
+use ev_core::schedules::{Made, Work};
 
 use super::expiry::Expiry;
 use crate::app::App;
-use crate::host::clock::unix_ms_now;
-use crate::ops::schedules::{propose, zone};
-use crate::ops::{Call, drill, snapshots};
+use crate::ops::Call;
+use crate::ops::schedules::runs::advance;
+use crate::ops::schedules::zone;
 use crate::pool::member::Member;
 
 /// Time between two looks at the schedules.
@@ -42,42 +40,6 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
             }
         }
     }
-}
-
-async fn advance(call: &Call, name: &str, vm: VmId) -> Result<(), ApiError> {
-    let state = call.state();
-    let Some(schedule) = state.schedules.get(name) else { return Ok(()) };
-    let (was, step) = (schedule.run(vm), schedule.step(vm, &state, unix_ms_now(), &zone(&schedule.plan)));
-    let run = match step {
-        None => return Ok(()),
-        Some(Step::Note(run)) => run,
-        Some(Step::Begin) => {
-            let Err(error) = Box::pin(begin(call, name, schedule, vm)).await else { return Ok(()) };
-            let hint = error.hint.map_or_else(String::new, |hint| format!("; {hint}"));
-            schedule.plan.failed(&was, format!("{}{hint}", error.message), unix_ms_now())
-        }
-    };
-    propose(call, name, ScheduleChange::Note { vm, was, run }).await
-}
-
-async fn begin(call: &Call, name: &str, schedule: &Schedule, vm: VmId) -> Result<(), ApiError> {
-    let (state, plan, was) = (call.state(), &schedule.plan, schedule.run(vm));
-    let kind = match &plan.work {
-        Work::Snapshot { no_freeze } => {
-            let name = snapshot_name(name, unix_ms_now(), &zone(plan));
-            snapshots::scheduled::check(call, vm, &name).await?;
-            JobKind::Snapshot { name, host: None, force: false, no_freeze: *no_freeze }
-        }
-        Work::Backup { target, no_freeze } => {
-            JobKind::Backup { target: target.clone(), schedule: Some(name.to_owned()), no_freeze: *no_freeze }
-        }
-        Work::Drill => {
-            let job = drill::begin_scheduled(call, plan.vms(&state)).await?;
-            let run = Run { job: Some(job), ..was.clone() };
-            return propose(call, name, ScheduleChange::Note { vm, was, run }).await;
-        }
-    };
-    propose(call, name, ScheduleChange::Begin { vm, was, kind }).await
 }
 
 /// Deletes the expired snapshots of a schedule.

@@ -186,6 +186,8 @@ fn disks(routes: Routes) -> Routes {
         .on(async |call, ListSchedules {}| Ok(schedules::list(&call)))
         .on(async |call, AddSchedule { name, how }| schedules::add(&call, &name, how).await)
         .on(async |call, ChangeSchedule { name, how }| schedules::set(&call, &name, how).await)
+        .on(async |call, PreviewSchedule { how }| schedules::preview(&call, &how))
+        .on(async |call, RunSchedule { name }| schedules::runs::now(&call, &name).await)
         .on(async |call, RemoveSchedule { name }| schedules::remove(&call, &name).await)
         .on(async |call, ListSnapshots { vm, which }| snapshots::list(&call, &vm, which))
         .on(async |call, TakeSnapshot { vm, how }| snapshots::take(&call, &vm, how).await)

@@ -1,5 +1,6 @@
 //! Lists, adds, changes and removes schedules. `background::schedules` runs them.
 
+pub mod runs;
 mod settings;
 mod zones;
 
@@ -27,6 +28,11 @@ pub fn zone(plan: &Plan) -> TimeZone {
 pub fn list(call: &Call) -> Vec<ScheduleView> {
     let state = call.state();
     state.schedules.iter().map(|(name, schedule)| view(&state, name, schedule)).collect()
+}
+
+pub fn preview(call: &Call, how: &ScheduleSettings) -> Result<ScheduleView, ApiError> {
+    let state = call.state();
+    Ok(view(&state, "", &Schedule::new(settings::plan(&state, None, how)?)))
 }
 
 fn view(state: &PoolState, name: &str, schedule: &Schedule) -> ScheduleView {
@@ -65,7 +71,7 @@ fn what(state: &PoolState, plan: &Plan) -> String {
     let vms = match &plan.scope {
         Scope::Pool => "all VMs".to_owned(),
         Scope::Label(label) => format!("VMs with the label {label}"),
-        Scope::Vm(id) => state.vms.get(id).map_or("a deleted VM", |vm| vm.name.as_str()).to_owned(),
+        Scope::Vm(_) => settings::names_of_vms(state, plan).unwrap_or_else(|| "a deleted VM".to_owned()),
     };
     match &plan.work {
         Work::Backup { target, .. } => format!("backup of {vms} to {target}"),

@@ -18,9 +18,9 @@ impl PoolState {
             None => self.backups.values().any(|backup| backup.vm == vm && backup.vm_name == *name),
         };
         let is_replaced = |vm: VmId| !self.vms.contains_key(&vm) && (vm == old || had_name(vm));
-        let (name, schedule) =
-            self.schedules.iter().find(|(_, one)| matches!(one.plan.scope, Scope::Vm(vm) if is_replaced(vm)))?;
-        let plan = Plan { scope: Scope::Vm(heir), ..schedule.plan.clone() };
+        let (name, schedule) = self.schedules.iter().find(|(_, one)| one.plan.named_vms().any(is_replaced))?;
+        let more_vms = schedule.plan.named_vms().filter(|vm| *vm != heir && !is_replaced(*vm)).collect();
+        let plan = Plan { scope: Scope::Vm(heir), more_vms, ..schedule.plan.clone() };
         Some(Command::Schedule { name: name.clone(), change: Box::new(ScheduleChange::Set { plan }) })
     }
 }

@@ -173,7 +173,8 @@ fn a_schedule_keeps_its_backups_on_each_drive_that_takes_turns() {
     let timing = Timing { every: Every::Seconds(3_600), at: (0, 0), zone: "UTC".to_owned() };
     let (work, keep) =
         (Work::Backup { target: "odd".to_owned(), no_freeze: false }, Keep { last: 1, ..Keep::default() });
-    let change = Box::new(ScheduleChange::Add { plan: Plan { work, scope: Scope::Pool, timing, keep } });
+    let change =
+        Box::new(ScheduleChange::Add { plan: Plan { work, more_vms: Vec::new(), scope: Scope::Pool, timing, keep } });
     state.must(Command::Schedule { name: "nightly".to_owned(), change });
     let made: Vec<Made> = ids.into_iter().map(Made::Backup).collect();
     let mut schedule = state.schedules["nightly"].clone();

@@ -80,7 +80,7 @@ fn undo(target: &str) -> Command {
 fn plan(last: u16, minute: i8) -> Plan {
     let timing = Timing { every: Every::Day, at: (2, minute), zone: "UTC".to_owned() };
     let work = Work::Backup { target: "nas".to_owned(), no_freeze: false };
-    Plan { work, scope: Scope::Vm(vm_id(1)), timing, keep: Keep { last, ..Keep::default() } }
+    Plan { work, more_vms: Vec::new(), scope: Scope::Vm(vm_id(1)), timing, keep: Keep { last, ..Keep::default() } }
 }
 
 fn schedule(change: ScheduleChange, is_proved: bool, names_target: bool) -> Command {

@@ -1,7 +1,5 @@
 //! Checks the settings that a person gives a schedule, and fills in the others.
 
-use std::mem::discriminant;
-
 use ev_api::schedule::ScheduleSettings;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::access::Scope;
@@ -23,14 +21,24 @@ fn wrong(message: impl Into<String>) -> ApiError {
 
 pub fn plan(state: &PoolState, old: Option<&Plan>, how: &ScheduleSettings) -> Result<Plan, ApiError> {
     let work = work(state, old.map(|old| &old.work), how)?;
+    let mut more_vms = Vec::new();
     let scope = match (&how.vm, &how.label, how.all.unwrap_or(false), old) {
-        (Some(vm), None, false, _) => Scope::Vm(resolve::vm(state, vm.trim())?.id),
+        (Some(names), None, false, _) => {
+            let names = names.split([',', ' ']).filter(|name| !name.is_empty());
+            more_vms = names.map(|name| Ok(resolve::vm(state, name)?.id)).collect::<Result<_, ApiError>>()?;
+            more_vms.sort_unstable();
+            more_vms.dedup();
+            Scope::Vm(more_vms.pop().ok_or_else(|| wrong("the schedule names no VM"))?)
+        }
         (None, Some(label), false, _) => {
             check_name(label.trim()).map_err(|refusal| refusals::of_state(&refusal))?;
             Scope::Label(label.trim().to_owned())
         }
         (None, None, true, _) => Scope::Pool,
-        (None, None, false, Some(old)) => old.scope.clone(),
+        (None, None, false, Some(old)) => {
+            more_vms.clone_from(&old.more_vms);
+            old.scope.clone()
+        }
         _ => return Err(wrong("a schedule needs exactly one of --vm, --label and --all")),
     };
     let zone = match (&how.time_zone, old) {
@@ -40,7 +48,7 @@ pub fn plan(state: &PoolState, old: Option<&Plan>, how: &ScheduleSettings) -> Re
     };
     let timing = timing(old.map(|old| &old.timing), how, zone).map_err(|fault| wrong(fault.to_string()))?;
     let keep = keep(old.map(|old| old.keep), how, &work, timing.every)?;
-    Ok(Plan { work, scope, timing, keep })
+    Ok(Plan { work, scope, more_vms, timing, keep })
 }
 
 fn work(state: &PoolState, old: Option<&Work>, how: &ScheduleSettings) -> Result<Work, ApiError> {
@@ -80,10 +88,23 @@ fn zone_named(name: &str) -> Result<String, ApiError> {
 
 fn timing(old: Option<&Timing>, how: &ScheduleSettings, zone: String) -> Result<Timing, TimingFault> {
     let (every, at) = old.map_or((Every::Day, (2, 0)), |old| (old.every, old.at));
-    let asked = how.every.as_deref().map(Every::parse).transpose()?;
-    // A weekly schedule that stays weekly keeps its day.
-    let is_other = |asked: &Every| asked.day().is_none() || discriminant(asked) != discriminant(&every);
-    let every = asked.filter(is_other).unwrap_or(every);
+    let every = match how.every.as_deref() {
+        // A weekly schedule that stays weekly keeps its days.
+        Some(text) => match Every::parse(text)? {
+            asked
+                if asked.day().is_some()
+                    && asked.to_string() == every.to_string()
+                    && Every::Week(0).on(text).is_err() =>
+            {
+                every
+            }
+            asked => asked,
+        },
+        None if every == Every::Day && how.on.as_ref().is_some_and(|days| Every::Week(0).on(days).is_ok()) => {
+            Every::Week(0)
+        }
+        None => every,
+    };
     let every = how.on.as_deref().map_or(Ok(every), |day| every.on(day))?;
     Ok(Timing { every, at: how.at.as_deref().map_or(Ok(at), Timing::parse_time)?, zone })
 }
@@ -116,8 +137,16 @@ fn keep(old: Option<Keep>, how: &ScheduleSettings, work: &Work, every: Every) ->
     Ok(keep)
 }
 
+/// `None`: the plan names no VM that exists.
+pub fn names_of_vms(state: &PoolState, plan: &Plan) -> Option<String> {
+    let mut names: Vec<&str> = plan.named_vms().filter_map(|id| Some(state.vms.get(&id)?.name.as_str())).collect();
+    names.sort_unstable();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
 /// The settings that give this plan.
-pub fn of_plan(state: &PoolState, Plan { work, scope, timing, keep }: &Plan) -> ScheduleSettings {
+pub fn of_plan(state: &PoolState, plan: &Plan) -> ScheduleSettings {
+    let Plan { work, scope, timing, keep, .. } = plan;
     let count = |count: u16| (*work != Work::Drill).then_some(count);
     ScheduleSettings {
         work: Some(work.to_string()),
@@ -126,7 +155,7 @@ pub fn of_plan(state: &PoolState, Plan { work, scope, timing, keep }: &Plan) -> 
             Work::Snapshot { no_freeze } | Work::Backup { no_freeze, .. } => Some(*no_freeze),
             Work::Drill => None,
         },
-        vm: if let Scope::Vm(id) = scope { state.vms.get(id).map(|vm| vm.name.clone()) } else { None },
+        vm: names_of_vms(state, plan),
         label: if let Scope::Label(label) = scope { Some(label.clone()) } else { None },
         all: Some(*scope == Scope::Pool),
         every: Some(timing.every.to_string()),
