@@ -135,6 +135,12 @@ pub struct BackupView {
     /// Absent: the pool found this backup in the target.
     pub read_bytes: Option<u64>,
     pub sent_bytes: Option<u64>,
+    /// What a person has written about it.
+    #[serde(default)]
+    pub note: String,
+    /// No retention deletes it, and no person before it is released.
+    #[serde(default)]
+    pub is_kept: bool,
 }
 
 /// A deleted backup that its target still has. It can be restored and undeleted.

@@ -28,6 +28,7 @@ pub mod lines;
 pub mod maintenance;
 pub mod measure;
 pub mod network;
+pub mod note;
 pub mod openapi;
 pub mod other_pool;
 pub mod pool;

@@ -27,6 +27,7 @@ use crate::licence::{Licence, LicenceView};
 use crate::maintenance::{MaintenanceBegin, MaintenanceEnd, MaintenancePlan};
 use crate::measure::{MeasurementBegin, MeasurementView};
 use crate::network::{NetworkAdd, NetworkFilter, NetworkSettings, NetworkView};
+use crate::note::NoteSet;
 use crate::other_pool::{OtherPoolSet, OtherPoolView};
 use crate::pool::{
     JoinToken, JoinTokenRequest, JoinedPool, MemberLocation, PoolAlone, PoolCreate, PoolCreated, PoolJoin, PoolLeave,
@@ -277,6 +278,8 @@ crate::routes! { documented
     ChangeDevices: Put "/v1/vms/{vm}/devices" [vm] (change: DevicesChange) -> Done, Administer, Vm, Master;
     /// Changes the name, the processors, the memory or the start order of a VM.
     ChangeVm: Put "/v1/vms/{vm}" [vm] (change: VmChange) -> Done, Administer, Vm, Master;
+    /// Replaces the note of a VM.
+    SetVmNote: Put "/v1/vms/{vm}/note" [vm] (note: NoteSet) -> Done, Operate, Vm, Master;
     /// Gives a VM a network adapter, also while it runs.
     AddNic: Post "/v1/vms/{vm}/nics" [vm] (nic: NicAdd) -> Done, Administer, Vm, Master;
     /// Removes a network adapter of a VM, also while it runs.
@@ -329,6 +332,8 @@ crate::routes! { documented
     TakeSnapshot: Post "/v1/vms/{vm}/snapshots" [vm] (how: SnapshotTake) -> Done, Operate, Vm, Master;
     /// Deletes a snapshot on all hosts.
     DeleteSnapshot: Delete "/v1/snapshots/{id}" [id] -> Done, Administer, Pool, Master;
+    /// Replaces the note of a snapshot.
+    SetSnapshotNote: Put "/v1/snapshots/{id}/note" [id] (note: NoteSet) -> Done, Administer, Pool, Master;
     /// Gives the disks of a VM that is off the content of a snapshot. First takes a snapshot of the present state.
     RevertToSnapshot: Post "/v1/snapshots/{id}/revert" [id] -> Done, Administer, Pool, Master;
     /// Makes a new VM from a snapshot.
@@ -372,6 +377,12 @@ crate::routes! { documented
     ListDeletedBackups: Get "/v1/deleted-backups" -> Vec<DeletedBackupView>, See, Part, Master;
     /// Lists a deleted backup again.
     UndeleteBackup: Post "/v1/backups/{id}/undelete" [id] -> Done, Administer, Pool, Master;
+    /// Keeps a backup from retention and from deletion.
+    KeepBackup: Put "/v1/backups/{id}/keep" [id] -> Done, Administer, Pool, Master;
+    /// Lets the retention of its schedule apply to a kept backup again.
+    ReleaseBackup: Delete "/v1/backups/{id}/keep" [id] -> Done, Administer, Pool, Master;
+    /// Replaces the note of a backup.
+    SetBackupNote: Put "/v1/backups/{id}/note" [id] (note: NoteSet) -> Done, Administer, Pool, Master;
     /// Deletes a backup. Without a fresh password, it stays in its target for seven days.
     DeleteBackup: Delete "/v1/backups/{id}" [id] {how: BackupDelete} -> Done, Administer, Pool, Master;
     /// Makes a new VM from a backup.

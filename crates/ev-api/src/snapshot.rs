@@ -26,6 +26,9 @@ pub struct SnapshotView {
     /// The space that its deletion frees on all hosts. Absent: no host has reported it yet.
     #[serde(default)]
     pub own_bytes: Option<u64>,
+    /// What a person has written about it.
+    #[serde(default)]
+    pub note: String,
 }
 
 /// Which snapshots are listed.

@@ -304,6 +304,9 @@ pub struct VmView {
     /// The end of the last drill in which one of its backups has booted.
     #[serde(default)]
     pub last_proven_boot: Option<jiff::Timestamp>,
+    /// What a person has written about it.
+    #[serde(default)]
+    pub note: String,
 }
 
 /// How far a running guest is protected at Level 3.

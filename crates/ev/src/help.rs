@@ -25,11 +25,11 @@ const GROUPS: [(&str, &str); 15] = [
         "disk-show disk-add disk-grow disk-remove disk-restore disk-purge vm-sync disk-verify disk-put-back \
          storage-list storage-add storage-remove",
     ),
-    ("Snapshots", "snapshot-list snapshot-revert snapshot-clone snapshot-export snapshot-delete"),
+    ("Snapshots", "snapshot-list snapshot-set snapshot-revert snapshot-clone snapshot-export snapshot-delete"),
     (
         "Backups",
         "vm-backup backup-list backup-restore backup-files backup-restore-all backup-restore-settings backup-verify backup-delete \
-         backup-undelete backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
+         backup-undelete backup-set backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
          backup-target-confirm backup-target-undo backup-target-remove",
     ),
     ("Schedules", "schedule-list schedule-add schedule-set schedule-run schedule-remove"),

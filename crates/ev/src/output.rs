@@ -82,6 +82,11 @@ pub fn bytes(count: u64) -> String {
     indicatif::BinaryBytes(count).to_string()
 }
 
+/// A note or a file's name. A line break in it must not look like another row.
+pub fn one_line(text: &str) -> String {
+    if text.is_empty() { "-".to_owned() } else { plain(&text.replace('\n', "↵")) }
+}
+
 /// `yes` or `no`.
 pub fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()

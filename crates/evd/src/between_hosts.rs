@@ -361,6 +361,8 @@ pub struct BackedUpVm {
     pub name: String,
     pub level: u8,
     pub labels: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub note: String,
     pub config: VmConfig,
     /// The name of each adapter's network.
     pub networks: Vec<String>,

@@ -13,6 +13,7 @@ pub mod guard;
 pub mod jobs;
 pub mod licence;
 pub mod members;
+pub mod notes;
 pub mod other_pools;
 pub mod pool;
 pub mod protection;

@@ -119,6 +119,7 @@ impl PoolState {
             Command::VmCreateWhole { vm } => self.create_whole_vm(unix_ms, by, *vm),
             Command::VmFirmwareDisk { id, disk } => self.add_firmware_disk(id, disk),
             Command::VmRename { id, name } => self.rename_vm(id, name),
+            Command::Note { of, text } => self.set_note(of, text),
             Command::VmLabels { id, labels } => self.set_labels(id, labels),
             Command::VmDelete { id } => self.delete_vm(id, unix_ms),
             Command::VmRestore { id, name } => self.restore_vm(id, name),

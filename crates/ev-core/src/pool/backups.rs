@@ -156,6 +156,9 @@ pub struct Backup {
     /// It has left the list that people see, but the target still has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<Deletion>,
+    /// A person keeps it from retention and from deletion.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_kept: bool,
 }
 
 /// How this pool made a backup.
@@ -185,6 +188,7 @@ impl Backup {
             number: 0,
             pool: None,
             deleted: None,
+            is_kept: false,
         }
     }
 
@@ -264,13 +268,17 @@ pub enum BackupChange {
     },
     /// The drive takes turns with others, and is not connected.
     Away,
+    Keep {
+        id: BackupId,
+        is_kept: bool,
+    },
 }
 
 impl BackupChange {
     /// The feature level that a member needs to apply this change.
     pub(super) fn needs(&self) -> FeatureLevel {
         let is_new = match self {
-            Self::Listed { .. } | Self::Away => true,
+            Self::Listed { .. } | Self::Away | Self::Keep { .. } => true,
             Self::Begin { work } => work.is_new(),
             _ => false,
         };
@@ -353,6 +361,9 @@ impl PoolState {
             if let Some(job) = self.job_that_reads(id) {
                 return Err(Refusal::BackupInUse(job));
             }
+            if backup.is_kept {
+                return Err(Refusal::BackupKept(id.short().to_owned()));
+            }
             let replaces = |(id, other): (&BackupId, &Backup)| {
                 // A backup that was only found can be from another pool, which has restored this VM.
                 let is_same_vm = other.vm == backup.vm && (other.run.is_some() || backup.run.is_none());
@@ -413,6 +424,7 @@ impl PoolState {
                 target.list = ListState { unreadable, ..ListState::default() };
                 self.note_connected(&name);
             }
+            (BackupChange::Keep { id, is_kept }, _) => self.keep_backup(id, is_kept)?,
             (BackupChange::Away, Some(target)) => target.list.is_away = true,
             (BackupChange::Found { backups }, _) => {
                 for (id, backup) in backups.into_iter().take(BACKUPS_MAX.saturating_sub(self.counted_backups())) {

@@ -307,6 +307,11 @@ pub enum Command {
         id: VmId,
         labels: BTreeSet<String>,
     },
+    /// An empty text removes the note.
+    Note {
+        of: super::Noted,
+        text: String,
+    },
     /// Deletes the VM; its hosts keep its disks until they are purged. Refused while it runs.
     VmDelete {
         id: VmId,
@@ -553,6 +558,7 @@ impl Command {
             Self::Maintenance { change, .. } => change.needs(),
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
             Self::UserSet { name, .. } if name.contains(['@', '+']) => FeatureLevel::FIRST_WEEK,
+            Self::Note { .. } => FeatureLevel::FIRST_WEEK,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::Schedule { change, .. } => change.needs(),
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,

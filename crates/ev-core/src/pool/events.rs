@@ -275,6 +275,7 @@ impl PoolState {
             | Command::AdminTokenUse { .. }
             | Command::OtherPools { .. }
             | Command::Schedule { .. }
+            | Command::Note { .. }
             | Command::Backups { .. }
             | Command::Guard { .. }
             | Command::MemberTells { .. }

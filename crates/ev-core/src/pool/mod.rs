@@ -31,6 +31,7 @@ mod maintenance;
 mod members;
 mod names;
 mod networks;
+mod notes;
 mod once;
 mod other_pools;
 mod refusal;
@@ -88,6 +89,7 @@ pub use maintenance::{Exit, Leaving, Maintenance, MaintenanceChange, Purpose, St
 pub use members::{CpuFacts, MEMBERS_MAX, Member, MemberKind, MemoryTracking};
 pub use names::{NAME_BYTES_MAX, check_name};
 pub use networks::{MTU_DEFAULT, NETWORKS_MAX, Network, NetworkSettings};
+pub use notes::{NOTE_CHARACTERS_MAX, Noted, Notes};
 pub use once::{DoneRequest, KEY_BYTES_MAX, KEYS_MAX};
 pub use other_pools::{ADDRESSES_MAX, OTHER_POOLS_MAX, OtherPool, OtherPools, OtherPoolsChange};
 pub use refusal::Refusal;

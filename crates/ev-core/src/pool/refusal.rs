@@ -52,6 +52,8 @@ pub enum Refusal {
     BackupInUse(u64),
     #[error("{0} has no other good backup in this target: make one first, or use ev backup-delete --force")]
     LastBackup(String),
+    #[error("backup {0} is kept: release it first (ev backup-set {0} --keep off)")]
+    BackupKept(String),
     #[error("the disks of {0} differ from those of the backup: restore it as a new VM (ev backup-restore --name)")]
     BackupHasOtherDisks(String),
     #[error(

@@ -159,6 +159,8 @@ pub struct PoolState {
     pub upgrade: Option<Upgrade>,
     #[serde(default, skip_serializing_if = "Drills::is_empty")]
     pub drills: Drills,
+    #[serde(default, skip_serializing_if = "super::Notes::is_empty")]
+    pub notes: super::Notes,
 }
 
 /// The pool itself.

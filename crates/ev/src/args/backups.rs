@@ -135,6 +135,23 @@ pub enum BackupCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// Give a backup a note, or keep it from retention
+    #[command(
+        name = "backup-set",
+        after_help = "Example:
+  ev backup-set 5f0c2ab9 --keep --note 'Before the annual accounts'"
+    )]
+    Set {
+        /// The id of the backup, as ev backup-list shows it
+        backup: String,
+        /// A note in any language. An empty one removes it
+        #[arg(long, value_name = "TEXT", allow_hyphen_values = true, required_unless_present = "keep")]
+        note: Option<String>,
+        /// Keep it from retention and from deletion, or release it
+        #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", hide_possible_values = true)]
+        #[arg(value_parser = clap::builder::BoolishValueParser::new())]
+        keep: Option<bool>,
+    },
     /// Delete a backup in its target
     #[command(
         name = "backup-delete",

@@ -86,6 +86,16 @@ name and the fixed IP addresses that it has in the snapshot."
     /// Export a snapshot into one file, from which any pool can make the VM
     #[command(name = "snapshot-export")]
     Export(SnapshotExportArgs),
+    /// Give a snapshot a note
+    #[command(name = "snapshot-set")]
+    Set {
+        vm: String,
+        /// As `ev snapshot-list` shows it
+        snapshot: String,
+        /// A note in any language. An empty one removes it
+        #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+        note: String,
+    },
     /// Delete a snapshot on all hosts
     #[command(name = "snapshot-delete")]
     Delete {

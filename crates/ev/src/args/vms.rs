@@ -85,7 +85,7 @@ pub struct VmImportArgs {
 #[derive(Debug, Args)]
 #[group(id = "change", required = true, multiple = true, args = [
     "name", "labels", "vcpus", "cpu", "machine", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
-    "disk_bus", "tpm", "secure_boot_2023", "watchdog",
+    "disk_bus", "tpm", "secure_boot_2023", "watchdog", "note",
 ])]
 #[command(after_help = "Examples:
   ev vm-set web01 --memory 4096 --vcpus 4
@@ -153,6 +153,9 @@ pub struct VmSetArgs {
     /// Let Secure Boot trust Microsoft's authorities of 2023. Suspend BitLocker first
     #[arg(long)]
     pub secure_boot_2023: bool,
+    /// A note in any language. An empty one removes it
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub note: Option<String>,
     /// Give it a device that restarts the guest when it hangs, or remove that device
     #[arg(long, value_name = "on|off", num_args = 0..=1, default_missing_value = "on", hide_possible_values = true)]
     #[arg(value_parser = clap::builder::BoolishValueParser::new())]

@@ -9,9 +9,11 @@ use ev_api::backup::{
     KeptBecause, SettingsRestore,
 };
 use ev_api::client::Client;
+use ev_api::note::NoteSet;
 use ev_api::routes::{
-    DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, ListBackupTargets, ListBackups, ListDeletedBackups,
-    MakeBackup, RestoreBackup, RestoreBackups, RevertToBackup, ShowVm, UndeleteBackup, VerifyBackups,
+    DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, KeepBackup, ListBackupTargets, ListBackups,
+    ListDeletedBackups, MakeBackup, ReleaseBackup, RestoreBackup, RestoreBackups, RevertToBackup, SetBackupNote,
+    ShowVm, UndeleteBackup, VerifyBackups,
 };
 use ev_api::vm::Done;
 use jiff::Timestamp;
@@ -31,6 +33,7 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
     let (done, wait) = match command {
         BackupCommand::List { vm, deleted: false } => return list(client, format, vm).await,
         BackupCommand::List { vm, deleted: true } => return list_deleted(client, format, vm).await,
+        BackupCommand::Set { backup, note, keep } => return set(client, backup, note, keep).await,
         BackupCommand::Undelete { backup, .. } => return undelete(client, backup).await,
         BackupCommand::Target(command) => return Box::pin(super::backup_target::run(client, format, command)).await,
         BackupCommand::RestoreAll { name, from_pool, wait } => {
@@ -62,6 +65,18 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
         }
     };
     follow(client, format, &done, wait).await
+}
+
+async fn set(client: &Client, id: String, note: Option<String>, keep: Option<bool>) -> Result<(), Failure> {
+    if let Some(text) = note {
+        client.ask(SetBackupNote { id: id.clone(), note: NoteSet { text } }).await?;
+    }
+    match keep {
+        Some(true) => print_notes(&client.ask(KeepBackup { id }).await?),
+        Some(false) => print_notes(&client.ask(ReleaseBackup { id }).await?),
+        None => {}
+    }
+    Ok(())
 }
 
 async fn undelete(client: &Client, id: Option<String>) -> Result<(), Failure> {
@@ -144,7 +159,7 @@ async fn list(client: &Client, format: Format, vm: Option<String>) -> Result<(),
             return "There are no backups. Make one with ev vm-backup".to_owned();
         }
         table(
-            ["BACKUP", "VM", "TAKEN", "TARGET", "SCHEDULE", "READ", "SENT", "DAMAGE"],
+            ["BACKUP", "VM", "TAKEN", "TARGET", "SCHEDULE", "READ", "SENT", "DAMAGE", "KEPT", "NOTE"],
             backups.iter().map(|one| {
                 [
                     format!("{:.8}", one.id),
@@ -155,6 +170,8 @@ async fn list(client: &Client, format: Format, vm: Option<String>) -> Result<(),
                     or_dash(one.read_bytes.map(bytes).as_deref()),
                     or_dash(one.sent_bytes.map(bytes).as_deref()),
                     or_dash(one.damaged.as_deref()),
+                    output::yes_no(one.is_kept),
+                    output::one_line(&one.note),
                 ]
             }),
         )

@@ -201,6 +201,7 @@ async fn show(client: &Client, format: Format, vm: &str) -> Result<(), Failure> 
             ("Accelerator", or_dash(vm.accelerator.as_deref())),
             ("Start order", vm.start_order.to_string()),
             ("Labels", super::vm::labels(vm)),
+            ("Note", crate::output::one_line(&vm.note)),
             ("Boots from", boots_from(vm)),
             ("Devices", devices(vm)),
             ("IP addresses", or_dash(Some(addresses.join(", ")).filter(|list| !list.is_empty()).as_deref())),

@@ -1,7 +1,10 @@
 //! `vm-snapshot` and `snapshot-*`.
 
 use ev_api::client::Client;
-use ev_api::routes::{CloneSnapshot, DeleteSnapshot, ListSnapshots, RevertToSnapshot, ShowVm, TakeSnapshot};
+use ev_api::note::NoteSet;
+use ev_api::routes::{
+    CloneSnapshot, DeleteSnapshot, ListSnapshots, RevertToSnapshot, SetSnapshotNote, ShowVm, TakeSnapshot,
+};
 use ev_api::snapshot::{SnapshotClone, SnapshotTake, SnapshotView, SnapshotsAsked};
 
 use super::confirm::confirm;
@@ -31,6 +34,10 @@ pub async fn run(client: &Client, format: Format, command: SnapshotCommand) -> R
             let id = find(client, vm, &snapshot).await?.uuid.to_string();
             let how = SnapshotClone { name, host };
             follow(client, format, &client.ask(CloneSnapshot { id, how }).await?, wait).await
+        }
+        SnapshotCommand::Set { vm, snapshot, note: text } => {
+            let id = find(client, vm, &snapshot).await?.uuid.to_string();
+            Ok(client.ask(SetSnapshotNote { id, note: NoteSet { text } }).await.map(drop)?)
         }
         SnapshotCommand::Export(arguments) => super::export::export(client, format, arguments).await,
         SnapshotCommand::Delete { vm, snapshot, yes } => {
@@ -71,7 +78,7 @@ async fn list(client: &Client, format: Format, vm: String, all: bool) -> Result<
             return format!("{vm} has no snapshots. Take one with ev vm-snapshot {vm}");
         }
         table(
-            ["SNAPSHOT", "TAKEN", "GUEST AT REST", "COPIES ON", "SIZE OF DISKS", "DELETION FREES"],
+            ["SNAPSHOT", "TAKEN", "GUEST AT REST", "COPIES ON", "SIZE OF DISKS", "DELETION FREES", "NOTE"],
             snapshots.iter().map(|snapshot| {
                 [
                     snapshot.name.clone(),
@@ -80,6 +87,7 @@ async fn list(client: &Client, format: Format, vm: String, all: bool) -> Result<
                     copies(snapshot),
                     bytes(snapshot.size_bytes),
                     or_dash(snapshot.own_bytes.map(bytes).as_deref()),
+                    output::one_line(&snapshot.note),
                 ]
             }),
         )

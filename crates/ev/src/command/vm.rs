@@ -8,9 +8,10 @@ use ev_api::devices::{DevicesChange, Extras, NicModel};
 use ev_api::forecast::BackupState;
 use ev_api::hardware::VmChange;
 use ev_api::library::{LibraryUpload, LibraryView};
+use ev_api::note::NoteSet;
 use ev_api::routes::{
     ChangeCd, ChangeDevices, ChangeVm, CreateVm, DeleteVm, ForceDeleteVm, ListDeletedVms, ListVms, PurgeVm, RestoreVm,
-    ShowLibraryFile, ShowLibraryUpload, ShowVm, UploadLibraryFile,
+    SetVmNote, ShowLibraryFile, ShowLibraryUpload, ShowVm, UploadLibraryFile,
 };
 use ev_api::typed::VM_DEFAULTS;
 use ev_api::vm::{BootSpec, CdChange, CdTime, CdView, CreatedVm, DiskSpec, Done, NicSpec, VmCreate, VmRestore, VmView};
@@ -198,6 +199,9 @@ pub async fn set(client: &Client, format: Format, arguments: VmSetArgs) -> Resul
         warn_of_lost_addresses(client, &arguments.vm, model, arguments.yes).await?;
     }
     let mut vm = arguments.vm;
+    if let Some(text) = arguments.note {
+        client.ask(SetVmNote { vm: vm.clone(), note: NoteSet { text } }).await?;
+    }
     let change = VmChange {
         name: arguments.name.clone(),
         vcpus: arguments.vcpus,

@@ -21,7 +21,7 @@ use ev_api::{ApiError, ErrorCode};
 use ev_core::backup_jobs::{Engine, Success};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
-use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Outcome, PoolState, Refusal};
+use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Noted, Outcome, PoolState, Refusal};
 use futures::future::BoxFuture;
 
 pub use deleted::is_expired;
@@ -78,6 +78,8 @@ pub fn list(call: &Call) -> Vec<BackupView> {
         schedule: backup.schedule.clone(),
         damaged: backup.is_leaving.then(|| "its deletion has begun".to_owned()).or_else(|| backup.damaged.clone()),
         pool: backup.pool.clone(),
+        note: state.notes.of(&Noted::Backup(id.clone())),
+        is_kept: backup.is_kept,
         read_bytes: backup.run.map(|run| run.read_bytes),
         sent_bytes: backup.run.map(|run| run.sent_bytes),
     };
@@ -91,6 +93,16 @@ pub async fn begin(call: &Call, vm: &str, how: BackupMake) -> Result<Done, ApiEr
     state.check_new_backup(&target).map_err(refused)?;
     let job = jobs::begin(call, vm, JobKind::Backup { target, schedule: None, no_freeze: how.no_freeze }, None).await?;
     Ok(Done { notes: Vec::new(), job })
+}
+
+pub async fn keep(call: &Call, id: &str, is_kept: bool) -> Result<Done, ApiError> {
+    let state = call.state();
+    let (id, backup) = find(&state, id)?;
+    change(call, &backup.target, BackupChange::Keep { id, is_kept }).await
+}
+
+pub async fn set_note(call: &Call, id: &str, text: &str) -> Result<Done, ApiError> {
+    super::notes::set(call, Noted::Backup(find(&call.state(), id)?.0), text).await
 }
 
 pub async fn verify(call: &Call, target: &str, BackupVerify { percent }: BackupVerify) -> Result<Done, ApiError> {

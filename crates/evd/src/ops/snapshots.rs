@@ -57,6 +57,7 @@ fn view(member: &Member, state: &PoolState, vm: &Vm, (id, snapshot): (SnapshotId
     let said =
         snapshot.hosts.iter().filter_map(|host| member.live.status_of(*host)?.kept.snapshot_bytes.get(&id).copied());
     SnapshotView {
+        note: state.notes.of(&ev_core::pool::Noted::Snapshot(id)),
         uuid: id.0,
         vm: vm.name.clone(),
         name: snapshot.name.clone(),

@@ -37,6 +37,18 @@ impl Schedule {
 }
 
 impl PoolState {
+    pub(super) fn keep_backup(&mut self, id: BackupId, is_kept: bool) -> Result<(), Refusal> {
+        let Some(backup) = self.backups.get_mut(&id).filter(|one| !one.is_leaving && one.deleted.is_none()) else {
+            return Err(Refusal::NoSuchBackup(id.short().to_owned()));
+        };
+        backup.is_kept = is_kept;
+        // A thief can release it. So it gets a grace period when it expires.
+        if let Some(schedule) = backup.schedule.as_ref().and_then(|name| self.schedules.get_mut(name)) {
+            schedule.shielded.insert(id);
+        }
+        Ok(())
+    }
+
     /// A target is being removed. A later target of the same name gets its schedules only if it has the same repository.
     pub(super) fn bind_schedules(&mut self, target: &str, repository: &str) {
         // A backup whose job has just ended is not in its schedule's own list yet.

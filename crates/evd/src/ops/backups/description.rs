@@ -24,6 +24,7 @@ pub fn of(call: &Call, vm: VmId, snapshot: SnapshotId, target: &BackupTarget) ->
         name: vm.name.clone(),
         level: vm.level.number(),
         labels: vm.labels.clone(),
+        note: state.notes.of(&ev_core::pool::Noted::Vm(vm.id)),
         config,
         networks,
         taken_bytes: 0,

@@ -46,6 +46,11 @@ pub async fn finish(
     (vm, name): (VmId, &str),
     notes: &mut Vec<String>,
 ) -> Result<(), ApiError> {
+    if !old.note.is_empty()
+        && let Err(error) = crate::ops::notes::of_vm(call, name, &old.note).await
+    {
+        notes.push(format!("It lacks its note: {}", error.message));
+    }
     new_disks::wait(&call.member, vm).await?;
     if is_copy(&call.state(), old, vm) {
         notes.push(format!("It is not protected, and its system has the name and fixed IP addresses of {}", old.name));

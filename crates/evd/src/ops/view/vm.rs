@@ -78,6 +78,7 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
         nics: vm.config.nics.iter().map(|nic| nic_view(state, nic)).collect(),
         start_order: vm.config.start_order,
         labels: vm.labels.iter().cloned().collect(),
+        note: state.notes.of(&ev_core::pool::Noted::Vm(vm.id)),
         inside: active_report.filter(|_| record.power != Power::Off).map(super::inside::of).unwrap_or_default(),
         troubles: troubles(state, vm, reports),
     }
