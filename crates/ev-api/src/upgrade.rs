@@ -16,6 +16,18 @@ pub struct VersionsView {
     pub linux: Option<String>,
     /// What still runs code that an upgrade has replaced, in words.
     pub old_code: Vec<String>,
+    /// Absent: it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updates: Option<UpdatesView>,
+}
+
+/// The packages that an upgrade would change, by the host's last look.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct UpdatesView {
+    pub count: usize,
+    /// The host could not fetch all lists, so there can be more.
+    pub is_incomplete: bool,
+    pub looked: jiff::Timestamp,
 }
 
 /// How the pool is upgraded.

@@ -10,5 +10,5 @@ mod steps;
 mod tests;
 
 pub use plan::{Plan, Turn, plan};
-pub use software::{Offer, Package, RELEASE, Software, Task, TaskEnd, release_of, report_release, task_of};
+pub use software::{Offer, Package, RELEASE, Software, Task, TaskEnd, Updates, release_of, report_release, task_of};
 pub use steps::{Steps, progress, stop};

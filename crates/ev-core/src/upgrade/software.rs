@@ -33,6 +33,18 @@ pub struct Software {
     pub old_qemus: BTreeSet<VmId>,
     /// The other fields were read after this end.
     pub ended: Option<TaskEnd>,
+    /// `None`: the host has not looked yet, or can't.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub updates: Option<Updates>,
+}
+
+/// The packages that an upgrade would change, by the host's last look.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Updates {
+    pub count: usize,
+    /// The host could not fetch all lists, so there can be more.
+    pub is_incomplete: bool,
+    pub unix_ms: u64,
 }
 
 /// Work for a host's package manager.

@@ -110,9 +110,14 @@ pub fn versions_table(versions: &[VersionsView]) -> String {
     let rows = versions.iter().map(|one| {
         let [evenkeel, qemu, linux] = [&one.evenkeel, &one.qemu, &one.linux].map(|version| or_dash(version.as_deref()));
         let old_code = if one.old_code.is_empty() { "-".to_owned() } else { one.old_code.join("; ") };
-        [one.member.clone(), evenkeel, qemu, linux, old_code]
+        let updates = match one.updates {
+            Some(found) if !found.is_incomplete => found.count.to_string(),
+            Some(found) if found.count > 0 => format!("at least {}", found.count),
+            Some(_) | None => "unknown".to_owned(),
+        };
+        [one.member.clone(), evenkeel, qemu, linux, old_code, updates]
     });
-    let text = table(["MEMBER", "EVENKEEL", "QEMU", "LINUX", "RUNS OLD CODE"], rows);
+    let text = table(["MEMBER", "EVENKEEL", "QEMU", "LINUX", "RUNS OLD CODE", "UPDATES"], rows);
     if versions.iter().all(|one| one.old_code.is_empty()) {
         text
     } else {

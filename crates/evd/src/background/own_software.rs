@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ev_core::ids::VmId;
-use ev_core::upgrade::{RELEASE, Software, report_release, task_of};
+use ev_core::upgrade::{RELEASE, Software, Updates, report_release, task_of};
 use ev_vm::spec::PID_FILE;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::own_maintenance::is_service;
 use crate::app::App;
@@ -20,9 +22,37 @@ use crate::vms::process;
 
 /// The pool master asks for the result just as often.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// After a start or an installation, the host waits this long before it looks for updates.
+const SETTLING: Duration = Duration::from_secs(120);
+const UPDATES_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 
 /// Runs until the task is ended.
 pub async fn watch(app: Arc<App>, member: Arc<Member>) {
+    let updates = watch::Sender::new(None);
+    tokio::join!(look_for_updates(&updates), report(&app, &member, &updates));
+}
+
+async fn look_for_updates(updates: &watch::Sender<Option<Updates>>) {
+    let (mut known, mut due) = (None, Instant::now() + SETTLING);
+    loop {
+        let installed = tokio::fs::metadata("/var/lib/dpkg/status").await.and_then(|file| file.modified()).ok();
+        if installed != known {
+            (known, due) = (installed, Instant::now() + SETTLING);
+            updates.send_replace(None);
+        } else if Instant::now() >= due {
+            let (offer, unix_ms) = (packages::waiting().await, unix_ms_now());
+            updates.send_replace(offer.map(|it| Updates {
+                count: it.packages.len(),
+                is_incomplete: it.is_incomplete,
+                unix_ms,
+            }));
+            due = Instant::now() + UPDATES_INTERVAL;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn report(app: &App, member: &Member, updates: &watch::Sender<Option<Updates>>) {
     let mut old_code = OldCode::default();
     let linux = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     loop {
@@ -50,6 +80,7 @@ pub async fn watch(app: Arc<App>, member: Arc<Member>) {
                 old_managers: old(files::am_pid),
                 old_qemus: old(|run| run.join(PID_FILE)),
                 ended,
+                updates: *updates.borrow(),
             }
         });
         app.software.send_replace(Some(software));

@@ -50,6 +50,15 @@ pub async fn offer(update: bool) -> anyhow::Result<Offer> {
     Ok(parse(&output(Command::new(script).arg("list").args(update.then_some("update"))).await?))
 }
 
+/// What apt would change by fresh lists. `None`: that is unknown.
+pub async fn waiting() -> Option<Offer> {
+    let listing = output(Command::new(script()?).arg("waiting")).await;
+    listing
+        .inspect_err(|error| tracing::warn!(%error, "could not look for updates; will retry"))
+        .ok()
+        .map(|text| parse(&text))
+}
+
 /// apt prints `Inst name [old version] (new version …)` and `Remv name [old version]`.
 fn parse(listing: &str) -> Offer {
     let mut offer = Offer::default();

@@ -33,6 +33,11 @@ pub fn versions(member: &Member, state: &PoolState) -> Vec<VersionsView> {
             evenkeel: own.as_ref().map(|own| own.release.as_str()).or(release_of(state, one.id)).map(str::to_owned),
             qemu: Some(one.qemu_version.clone()).filter(|version| !version.is_empty()),
             old_code: own.as_ref().map(|own| old_code(state, own)).unwrap_or_default(),
+            updates: own.as_ref().and_then(|own| own.updates).map(|found| ev_api::upgrade::UpdatesView {
+                count: found.count,
+                is_incomplete: found.is_incomplete,
+                looked: crate::host::clock::timestamp(found.unix_ms),
+            }),
             linux: own.map(|own| own.linux),
         }
     };
