@@ -106,8 +106,12 @@ fn perform(restic: &Restic, work: Work) -> Result<Answer> {
         Work::Describe { id } => backup::with(restic, &id, |backup| Ok(backup.manifest.describe())),
         Work::Restore { id, files } => Ok(restore::run(restic, &id, &files)?.describe()),
         Work::Extract { id, disks, file_system, paths, scratch, uid, has_kvm, into } => {
-            let request = extract::Request { id, disks, file_system, paths, scratch, uid, has_kvm, into };
-            extract::run(restic, &request).map(|()| Answer::Nothing)
+            let request = extract::Request { id, disks, scratch, uid, has_kvm };
+            extract::copy(restic, &request, file_system.as_deref(), &paths, &into).map(|()| Answer::Nothing)
+        }
+        Work::Browse { id, disks, scratch, uid, has_kvm, mailbox } => {
+            extract::browse(restic, &extract::Request { id, disks, scratch, uid, has_kvm }, &mailbox)
+                .map(|()| Answer::Nothing)
         }
         Work::Forget { ids, kept, remains } => upkeep::forget(restic, &ids, &kept, &remains).map(|()| Answer::Nothing),
         Work::Verify { percent } => upkeep::verify(restic, percent).map(|()| Answer::Nothing),

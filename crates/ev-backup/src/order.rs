@@ -69,7 +69,7 @@ pub enum Work {
         /// Such as `/dev/sda2`. `None`: the file systems of the system that is installed on the disks.
         file_system: Option<String>,
         paths: Vec<String>,
-        /// An empty folder with room for the disks.
+        /// An empty folder. It gets the parts of the disks that are read.
         scratch: PathBuf,
         /// The unprivileged user that reads the guest's file systems.
         uid: u32,
@@ -77,6 +77,9 @@ pub enum Work {
         has_kvm: bool,
         into: PathBuf,
     },
+    /// Answers [questions](crate::browse) about the guest's files until the program is ended. It creates `mailbox`. The other
+    /// fields are those of `Extract`.
+    Browse { id: String, disks: Vec<String>, scratch: PathBuf, uid: u32, has_kvm: bool, mailbox: PathBuf },
     /// Deletes the backups `ids`, with or without a flaw, and no others. Answer: `Nothing`.
     /// It deletes nothing unless all of `kept` are there with all their data.
     Forget {

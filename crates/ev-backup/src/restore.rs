@@ -155,7 +155,7 @@ fn number_of(path: &[u8]) -> Option<u64> {
     Some(u64::from(folder.parse::<u32>().ok()?) * PARTS_PER_FOLDER + u64::from(place.parse::<u8>().ok()?))
 }
 
-fn write_sparse(file: &File, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
+pub fn write_sparse(file: &File, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
     while !data.is_empty() {
         let is_hole = data.starts_with(&ZEROS);
         let blocks = data.chunks(ZEROS.len()).take_while(|block| (*block == ZEROS) == is_hole);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, OpenFlags,
@@ -102,9 +102,7 @@ impl View {
             Node::Bytes { data, stamp } => (FileType::RegularFile, 0o600, length(data), *stamp),
             Node::Part { bytes, stamp, .. } => (FileType::RegularFile, 0o600, *bytes, *stamp),
         };
-        let [atime, mtime, ctime, crtime] = [UNIX_EPOCH + Duration::from_secs(stamp.into()); 4];
-        let (blocks, nlink, blksize, [uid, gid, rdev, flags]) = (size.div_ceil(512), 1, 4096, [0; 4]);
-        FileAttr { ino, size, blocks, atime, mtime, ctime, crtime, kind, perm, nlink, uid, gid, rdev, flags, blksize }
+        attributes(ino, kind, perm, size, UNIX_EPOCH + Duration::from_secs(stamp.into()))
     }
 }
 
@@ -115,6 +113,13 @@ pub fn index(number: u64) -> usize {
 fn slice(data: &[u8], offset: u64, bytes: u32) -> &[u8] {
     let rest = data.get(index(offset)..).unwrap_or_default();
     &rest[..rest.len().min(index(bytes.into()))]
+}
+
+/// The attributes of a file that root owns.
+pub fn attributes(ino: INodeNo, kind: FileType, perm: u16, size: u64, time: SystemTime) -> FileAttr {
+    let [atime, mtime, ctime, crtime] = [time; 4];
+    let (blocks, nlink, blksize, [uid, gid, rdev, flags]) = (size.div_ceil(512), 1, 4096, [0; 4]);
+    FileAttr { ino, size, blocks, atime, mtime, ctime, crtime, kind, perm, nlink, uid, gid, rdev, flags, blksize }
 }
 
 impl Filesystem for View {
