@@ -5,6 +5,7 @@
 pub mod allowed;
 pub mod audit;
 pub mod backup;
+pub mod browse;
 pub mod certificate;
 pub mod check;
 pub mod client;

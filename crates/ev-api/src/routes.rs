@@ -11,6 +11,7 @@ use crate::backup::{
     BackupTargetView, BackupVerify, BackupView, BackupsChosen, BackupsRestoring, DeletedBackupView, RecoveryKey,
     RemovedTargetView, SettingsRestore, SettingsRestored,
 };
+use crate::browse::{BrowseAt, BrowseView};
 use crate::certificate::{CertificateSet, CertificateView};
 use crate::devices::DevicesChange;
 use crate::diagnostics::{DiagnosticsAsked, DiagnosticsView};
@@ -389,6 +390,8 @@ crate::routes! { documented
     RestoreBackup: Post "/v1/backups/{id}/restore" [id] (how: BackupRestore) -> Done, Administer, Pool, Master;
     /// Gives the disks of a VM that is off the content of its backup. First takes a snapshot of the present state.
     RevertToBackup: Post "/v1/backups/{id}/revert" [id] {how: BackupOver} -> Done, Administer, Pool, Master;
+    /// Lists the guest's file systems in a backup, or a folder.
+    BrowseBackup: Get "/v1/backups/{id}/files" [id] {at: BrowseAt} -> BrowseView, Administer, Pool, Master;
     /// Writes files of the guest from a backup into a tar file, which is kept for an hour.
     ExtractBackupFiles: Post "/v1/backups/{id}/files" [id] (which: BackupFiles) -> Done, Administer, Pool, Master;
     /// Gives out the tar file that a job has written from a backup.

@@ -4,6 +4,7 @@ mod audit;
 mod backup;
 mod backup_settings;
 mod backup_target;
+mod browse;
 mod certificate;
 mod check;
 mod cloud_init;

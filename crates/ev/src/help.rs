@@ -28,7 +28,8 @@ const GROUPS: [(&str, &str); 15] = [
     ("Snapshots", "snapshot-list snapshot-set snapshot-revert snapshot-clone snapshot-export snapshot-delete"),
     (
         "Backups",
-        "vm-backup backup-list backup-restore backup-files backup-restore-all backup-restore-settings backup-verify backup-delete \
+        "vm-backup backup-list backup-restore backup-browse backup-files \
+         backup-restore-all backup-restore-settings backup-verify backup-delete \
          backup-undelete backup-set backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
          backup-target-confirm backup-target-undo backup-target-remove",
     ),

@@ -66,6 +66,23 @@ pub enum BackupCommand {
         #[command(flatten)]
         wait: Wait,
     },
+    /// List the guest's file systems in a backup, or a folder
+    #[command(
+        name = "backup-browse",
+        after_help = r"Examples:
+  ev backup-browse 5f0c2ab9
+  ev backup-browse 5f0c2ab9 'D:\Data'
+  ev backup-browse 5f0c2ab9 /anna --file-system /dev/sdb1"
+    )]
+    Browse {
+        /// The id of the backup, as ev backup-list shows it
+        backup: String,
+        /// A folder in the guest
+        path: Option<String>,
+        /// Read this file system instead of those of the installed system
+        #[arg(long, value_name = "DEVICE")]
+        file_system: Option<String>,
+    },
     /// Copy files or folders of the guest from a backup into a tar file
     #[command(
         name = "backup-files",

@@ -43,6 +43,15 @@ pub async fn run(client: &Client, format: Format, command: BackupCommand) -> Res
             let how = SettingsRestore { backup: from, only, is_plan: false };
             return super::backup_settings::restore(client, format, name, how, yes).await;
         }
+        BackupCommand::Browse { backup, path, file_system } => {
+            return super::browse::list(
+                client,
+                format,
+                backup,
+                ev_api::browse::BrowseAt { file_system, path, offset: 0 },
+            )
+            .await;
+        }
         BackupCommand::Files { backup, paths, into, file_system } => {
             return files(client, format, backup, BackupFiles { paths, file_system }, &into).await;
         }

@@ -294,6 +294,7 @@ fn backups_and_targets(routes: Routes) -> Routes {
         .on(async |call, RestoreBackup { id, how }| restore::begin_new(&call, &id, how).await)
         .on(async |call, RevertToBackup { id, how }| restore::begin_over(&call, &id, how).await)
         .on(async |call, ExtractBackupFiles { id, which }| restore::begin_files(&call, &id, which).await)
+        .on(async |call, BrowseBackup { id, at }| backups::browse::list(&call, &id, at).await)
         .on(async |call, KeepBackup { id }| backups::keep(&call, &id, true).await)
         .on(async |call, ReleaseBackup { id }| backups::keep(&call, &id, false).await)
         .on(async |call, SetBackupNote { id, note }| backups::set_note(&call, &id, &note.text).await)

@@ -3,6 +3,7 @@
 //! The engines of `ev_core::backup_jobs` decide each step, and `driver` runs them on the pool master. It sends `orders` to
 //! hosts, whose part is in `here`, and does the other `deeds` itself.
 
+pub mod browse;
 mod deeds;
 pub mod deleted;
 mod description;

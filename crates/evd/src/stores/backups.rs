@@ -17,6 +17,12 @@ use uuid::Uuid;
 
 /// A task is stopped and forgotten when no pool master has asked for it for this time.
 const UNASKED_MAX: Duration = Duration::from_secs(120);
+/// The same for a backup that a person browses.
+const UNBROWSED_MAX: Duration = Duration::from_secs(600);
+/// Each open backup needs a small VM. For one more, the one that has rested longest is closed.
+const BROWSED_MAX: usize = 2;
+/// Begins the key of such a task, in place of a hash.
+const BROWSING: &str = "browsing ";
 /// Longest wait for the program's end after its last line.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -72,6 +78,20 @@ impl Backups {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _), _| *of != scope);
     }
 
+    /// The key of the task that keeps a backup open.
+    pub fn key_for_browsing(&self, backup: &str) -> TaskKey {
+        let (mut tasks, name) =
+            (self.tasks.lock().unwrap_or_else(PoisonError::into_inner), format!("{BROWSING}{backup}"));
+        if let Some(key) = tasks.keys().find(|key| key.1 == name) {
+            return key.clone();
+        }
+        let open = tasks.iter().filter(|(key, _)| key.1.starts_with(BROWSING));
+        let mut open: Vec<_> = open.map(|(key, (asked, _))| (asked.elapsed(), key.clone())).collect();
+        open.sort();
+        open.iter().skip(BROWSED_MAX - 1).for_each(|(_, key)| drop(tasks.remove(key)));
+        (Uuid::new_v4(), name)
+    }
+
     /// Says how far a task is, and begins it if it is new. A failure is reported once.
     pub fn ask<F>(&self, key: TaskKey, begin: impl FnOnce(Teller) -> F) -> Said
     where
@@ -102,9 +122,14 @@ impl Backups {
 
     /// Stops the tasks that nobody asks for, and removes the folders that no job needs. It can block.
     pub fn sweep(&self, is_needed: impl Fn(Uuid) -> bool) {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, (asked, _)| asked.elapsed() < UNASKED_MAX);
+        let tasks = || self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+        tasks().retain(|key, (asked, _)| {
+            asked.elapsed() < if key.1.starts_with(BROWSING) { UNBROWSED_MAX } else { UNASKED_MAX }
+        });
+        let is_needed =
+            |scope| is_needed(scope) || tasks().keys().any(|key| key.0 == scope && key.1.starts_with(BROWSING));
         for entry in std::fs::read_dir(&self.folder).into_iter().flatten().flatten() {
-            if !entry.file_name().to_string_lossy().parse::<Uuid>().is_ok_and(&is_needed)
+            if !entry.file_name().to_string_lossy().parse::<Uuid>().is_ok_and(is_needed)
                 && let Err(error) = durable::remove_all(&entry.path())
             {
                 tracing::warn!(path = %entry.path().display(), %error, "could not remove restored files; will retry");

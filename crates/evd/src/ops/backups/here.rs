@@ -11,7 +11,7 @@ use ev_api::{ApiError, ErrorCode};
 use ev_backup::order::{Answer, Base, Cause, Failure, Order, Said, Target, Work};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::{SnapshotId, VmId};
-use ev_core::pool::{BackupAccess, BackupId};
+use ev_core::pool::{BackupAccess, BackupId, BackupTarget};
 use ev_core::size::DiskSize;
 use ev_core::vm::{Boot, LibraryFile, VmConfig};
 use ev_storage::durable;
@@ -37,6 +37,7 @@ const OPEN_STALL_S: u64 = 20;
 /// A backup or a restore checks this often that running VMs still have room.
 const ROOM_INTERVAL: Duration = Duration::from_secs(1);
 const TAR: &str = "files.tar";
+const MAILBOX: &str = "mailbox";
 
 pub fn ask(call: &Call, order: &BackupOrder) -> Result<Said, ApiError> {
     let mut said = ask_into(call, order, call.app.backups.folder(order.scope))?;
@@ -65,6 +66,20 @@ pub fn ask_into(call: &Call, order: &BackupOrder, folder: PathBuf) -> Result<Sai
         let worker = Worker { app, access: order.access.clone(), repository: order.repository.clone(), pool, tell };
         Box::pin(worker.carry_out(folder, order.task.clone()))
     }))
+}
+
+/// Keeps a backup open, and returns the mailbox for questions about its files.
+pub fn browse(call: &Call, target: &BackupTarget, id: &BackupId) -> Result<PathBuf, Failure> {
+    let key = call.app.backups.key_for_browsing(&id.0);
+    let folder = call.app.backups.folder(key.0);
+    let said = call.app.backups.ask(key, |tell| {
+        let (access, repository) = (target.access.clone(), Some(target.repository.clone()));
+        Box::pin(
+            Worker { app: Arc::clone(&call.app), access, repository, pool: None, tell }
+                .browse(id.clone(), folder.clone()),
+        )
+    });
+    if let Said::Failed(failure) = said { Err(failure) } else { Ok(folder.join(MAILBOX)) }
 }
 
 /// The tar file that a job has written, and its size.
@@ -109,15 +124,27 @@ impl Worker {
             }
             BackupTask::Extract { id, file_system, paths } => {
                 let (scratch, into, uid) = (folder.join("scratch"), folder.join(TAR), self.app.users.of_images());
-                let vm = self.prepare(&id, &scratch).await?;
-                let disks = vm.config.disks.iter().map(|disk| disk_name(disk.place)).collect();
-                let has_kvm = matches!(self.app.qemu_facts().await, Ok((_, Accelerator::Kvm)));
+                let (disks, has_kvm) = self.prepare_for_files(&id, &scratch).await?;
                 let work =
                     Work::Extract { id: id.0, disks, file_system, paths, scratch: scratch.clone(), uid, has_kvm, into };
                 let answer = self.run_with_room(work, &folder).await?;
                 blocking(move || durable::remove_all(&scratch)).await.map(|()| answer)
             }
         }
+    }
+
+    async fn browse(self, id: BackupId, scratch: PathBuf) -> Result<Answer, Failure> {
+        self.app.storage.check().map_err(failure)?;
+        let (disks, has_kvm) = self.prepare_for_files(&id, &scratch).await?;
+        let (mailbox, uid) = (scratch.join(MAILBOX), self.app.users.of_images());
+        self.run_with_room(Work::Browse { id: id.0, disks, scratch: scratch.clone(), uid, has_kvm, mailbox }, &scratch)
+            .await
+    }
+
+    /// Returns the names of the guest's disks, and whether KVM works.
+    async fn prepare_for_files(&self, id: &BackupId, scratch: &Path) -> Result<(Vec<String>, bool), Failure> {
+        let disks = self.prepare(id, scratch).await?.config.disks.iter().map(|disk| disk_name(disk.place)).collect();
+        Ok((disks, matches!(self.app.qemu_facts().await, Ok((_, Accelerator::Kvm)))))
     }
 
     async fn run(&self, work: Work) -> Result<Answer, Failure> {
@@ -190,18 +217,18 @@ impl Worker {
         }
     }
 
-    /// Makes a folder with room for the disks of a backup.
+    /// Reads the description of a backup, and makes a folder for its disks.
     async fn prepare(&self, id: &BackupId, folder: &Path) -> Result<BackedUpVm, Failure> {
         let vm = description::read(self.run(Work::Describe { id: id.to_string() }).await?)?;
         let made = folder.to_owned();
         blocking(move || fs::create_dir_all(made)).await?;
-        check_room(folder.to_owned(), vm.taken_bytes).await?;
         Ok(vm)
     }
 
     /// Restores the disks into a folder, and the kernel and initrd into the library.
     async fn fetch(&self, id: &BackupId, folder: &Path) -> Result<(), Failure> {
-        let config = self.prepare(id, folder).await?.config;
+        let BackedUpVm { config, taken_bytes, .. } = self.prepare(id, folder).await?;
+        check_room(folder.to_owned(), taken_bytes).await?;
         let mut wanted = disks(&config, folder);
         wanted.extend(boot_files(&config).into_iter().map(|(name, _)| (name.to_owned(), folder.join(name))));
         let restored = self.run_with_room(Work::Restore { id: id.to_string(), files: wanted }, folder).await?;
