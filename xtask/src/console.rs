@@ -83,6 +83,12 @@ pub fn build_if_old() -> Result<()> {
         "tsconfig.json",
         "index.html",
         "serial.html",
+        "manual.html",
+        "manual.js",
+        "../docs",
+        "../CHANGELOG.md",
+        "../README.md",
+        "../SECURITY.md",
         "../crates/ev-api/openapi.json",
     ];
     let newest = sources.iter().map(|name| newest(&folder.join(name))).collect::<Result<Vec<_>>>()?.into_iter().max();

@@ -49,7 +49,7 @@ fn prepare(programs: &Path, source: &Path) -> Result<()> {
     fs::create_dir_all(&manual)?;
     fs::create_dir_all(&completion)?;
     symlink(programs, source.join("release"))?;
-    for name in ["crates", "packaging"] {
+    for name in ["crates", "docs", "packaging"] {
         symlink(workspace().join(name), source.join(name))?;
     }
     // A copy, because debhelper writes into it.

@@ -1,4 +1,4 @@
-//! The files of the console, as `cargo xtask console` has built them from `console/`.
+//! The files of the console and the manual, as `cargo xtask console` has built them from `console/`.
 //!
 //! They are part of the program. Without optimisation, the program reads them from the checkout, so that a new console needs no new program.
 
@@ -34,7 +34,11 @@ pub fn is_included() -> bool {
 /// The file at a path, which begins with `/`.
 #[must_use]
 pub fn file(path: &str) -> Option<File> {
-    let name = if path == "/" { "index.html" } else { path.strip_prefix('/')? };
+    let name = match path {
+        "/" => "index.html",
+        "/manual" | "/manual/" | "/docs" | "/docs/" | "/help" => "manual/index.html",
+        _ => path.strip_prefix('/')?,
+    };
     let kind = kind(name)?;
     let is_final = name.starts_with("assets/");
     let of = |content, is_gzip| File { content, kind, is_gzip, is_final };
@@ -53,6 +57,8 @@ fn kind(name: &str) -> Option<&'static str> {
         "js" => "text/javascript; charset=utf-8",
         "css" => "text/css; charset=utf-8",
         "svg" => "image/svg+xml",
+        "json" => "application/json",
+        "webp" => "image/webp",
         "woff2" => "font/woff2",
         _ => return None,
     })
