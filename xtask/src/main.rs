@@ -22,6 +22,7 @@ mod packaging;
 mod programs;
 mod progress;
 mod prometheus;
+mod python;
 mod released;
 mod repository;
 mod run;

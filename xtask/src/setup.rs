@@ -97,9 +97,10 @@ pub fn for_tests() -> Result<()> {
     if console::has_node() { typescript::ensure() } else { Ok(()) }
 }
 
-/// Gets the programs that only the slow tests of backups run.
+/// Gets the programs that only the slow tests run.
 pub fn for_slow_tests() -> Result<()> {
-    install_missing(&["guestfish", "libfaketime"])?;
+    install_missing(&["guestfish", "libfaketime", "python3-venv"])?;
+    crate::python::ensure()?;
     // A test mounts a kernel for guestfish there, and containers lack the folder.
     std::fs::create_dir_all("/lib/modules")?;
     let (servers, s3) = (target().join("backup-servers"), target().join("s3-server"));

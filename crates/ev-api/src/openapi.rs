@@ -2,6 +2,8 @@
 //!
 //! `crates/ev-api/openapi.json` is this document. After a change of the API: `cargo run --package ev-api --example describe`.
 
+mod plain;
+
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -105,7 +107,8 @@ fn make() -> Value {
         let path = paths.entry(row.path).or_insert_with(|| json!({}));
         path[row.verb.method().as_str().to_ascii_lowercase()] = operation(row, schemas, &error);
     }
-    definitions.values_mut().for_each(separate);
+    let known = definitions.clone();
+    definitions.values_mut().for_each(|schema| plain::rewrite(schema, &known));
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -172,24 +175,8 @@ fn rename(schema: &mut Value, names: &BTreeSet<String>) {
     }
 }
 
-/// Puts fields that stand beside a reference into a schema of their own. Generators of clients ignore them otherwise.
-fn separate(schema: &mut Value) {
-    match schema {
-        Value::Object(fields) => {
-            fields.values_mut().for_each(separate);
-            if fields.contains_key("properties")
-                && let Some(reference) = fields.remove("$ref")
-            {
-                let rest = std::mem::take(fields);
-                fields.insert("allOf".to_owned(), json!([{ "$ref": reference }, rest]));
-            }
-        }
-        Value::Array(items) => items.iter_mut().for_each(separate),
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
-    }
-}
-
 fn operation(row: &Row, schemas: OfRoute, error: &Value) -> Value {
+    let bytes = json!({ "type": "string", "format": "binary" });
     let mut operation = json!({
         "operationId": row.name,
         "summary": row.summary.trim(),
@@ -202,7 +189,10 @@ fn operation(row: &Row, schemas: OfRoute, error: &Value) -> Value {
         (Verb::Connect, _) => ("101", json!({ "description": "The connection is a byte stream from here on." })),
         (Verb::Download, _) => {
             let description = "The file. With a header `Range`, the answer can be that part of it, with status 206.";
-            ("200", json!({ "description": description, "content": { "application/octet-stream": {} } }))
+            (
+                "200",
+                json!({ "description": description, "content": { "application/octet-stream": { "schema": bytes } } }),
+            )
         }
         (Verb::Follow, Some(schema)) => {
             let description = "A line of JSON for each piece of news, until the connection ends.";
@@ -212,6 +202,7 @@ fn operation(row: &Row, schemas: OfRoute, error: &Value) -> Value {
             ("200", json!({ "description": "Done.", "content": { "text/plain": { "schema": schema } } }))
         }
         (_, Some(schema)) => {
+            let schema = if schema == true { json!({ "type": "object" }) } else { schema };
             ("200", json!({ "description": "Done.", "content": { "application/json": { "schema": schema } } }))
         }
         (_, None) => ("200", json!({ "description": "Done." })),
@@ -222,7 +213,8 @@ fn operation(row: &Row, schemas: OfRoute, error: &Value) -> Value {
         operation["parameters"] = parameters.into();
     }
     if row.verb == Verb::Upload {
-        operation["requestBody"] = json!({ "required": true, "content": { "application/octet-stream": {} } });
+        operation["requestBody"] =
+            json!({ "required": true, "content": { "application/octet-stream": { "schema": bytes } } });
     } else if let Some(schema) = schemas.body {
         operation["requestBody"] = json!({ "required": true, "content": { "application/json": { "schema": schema } } });
     }
@@ -273,9 +265,9 @@ mod tests {
 
     #[test]
     fn a_receiver_has_the_name_of_its_way_and_the_fields_of_that_way() {
-        let mail = &document()["components"]["schemas"]["ReceiverView"]["oneOf"][0]["allOf"];
-        assert_eq!(mail[0]["$ref"], "#/components/schemas/Mail");
-        assert_eq!(mail[1]["properties"]["way"]["const"], "mail");
+        let mail = &document()["components"]["schemas"]["ReceiverView"]["oneOf"][0];
+        assert!(["server", "name"].iter().all(|field| mail["properties"][field].is_object()), "{mail}");
+        assert_eq!(mail["properties"]["way"]["const"], "mail");
     }
 
     #[test]

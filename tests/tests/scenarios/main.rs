@@ -8,6 +8,7 @@ mod bridges;
 mod busy;
 mod causes;
 mod cds;
+mod clients;
 mod clocks;
 mod console;
 mod database_rounds;
