@@ -6,7 +6,12 @@
   import { deviceWords } from "../words/vm";
 
   const { vm }: { vm: DescribedVm } = $props();
-  const devices = $derived({ nic_model: vm.nic_model ?? (vm.windows ? "intel" : "virtio"), driver_cd: null, extras: vm.extras } as const);
+  const devices = $derived({
+    nic_model: vm.nic_model ?? (vm.windows ? "intel" : "virtio"),
+    driver_cd: null,
+    certificates_2023: false,
+    extras: vm.extras,
+  } as const);
 </script>
 
 <section role="status">

@@ -14,7 +14,7 @@ test("a guest that does not shut down is shown with the time since somebody aske
 
 test("a VM needs its driver CD, and already the one that its next start gives it", () => {
   const file = (name: string) => ({ name, blake3: name, size_bytes: 2048 });
-  const devices = { nic_model: "intel" as const, driver_cd: file("old.iso"), extras: vm({}).devices.extras };
+  const devices = { nic_model: "intel" as const, certificates_2023: false, driver_cd: file("old.iso"), extras: vm({}).devices.extras };
   const changed = vm({ boot: { from: "iso", iso: file("windows.iso") }, devices, next_devices: { ...devices, driver_cd: file("new.iso") } });
   expect(filesOf(changed).map((one) => one.name)).toEqual(["windows.iso", "old.iso", "new.iso"]);
   expect(deviceWords(devices, true)).toBe("SATA disks, Intel network adapters, drivers on the CD old.iso");
