@@ -1,5 +1,7 @@
 // A person adds a target, backs a VM up, and restores it: node backups.js ADDRESS SECRET FOLDER
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { readFileSync, renameSync } from "node:fs";
 import { actsOn } from "./acts.js";
 import { findingsInState } from "./axe.js";
 import { accept, open } from "./browser.js";
@@ -29,6 +31,30 @@ await dialog.getByLabel("Your copy").fill(` ${key} `);
 await click("Confirm", dialog);
 await dialog.waitFor({ state: "hidden" });
 
+console.log("the form says why a backup has failed");
+const panel = page.getByRole("region", { name: "Panel of jobs" });
+await page.goto(`${address}/#/vms/tiny/backups`);
+renameSync(`${folder}/config`, `${folder}/away`);
+await click("Back up now");
+await page.locator("form").getByText(/Failed\..*no repository/).waitFor(within(90));
+found.push(...(await findingsInState(page, "a failed backup")));
+
+console.log("a backup that hangs follows the person to another page, and is cancelled there");
+execFileSync("mkfifo", [`${folder}/config`]);
+await click("Back up now");
+await page.locator("form").getByRole("progressbar").waitFor();
+await page.goto(`${address}/#/vms`);
+await panel.getByText("tiny: back up to nas").waitFor();
+found.push(...(await findingsInState(page, "the panel of jobs")));
+await page.reload();
+await click("1 job under way", panel);
+await click("Cancel the job", panel);
+await click("Stop the job", dialog);
+await panel.getByText(/cancelled/i).waitFor(within(90));
+await panel.getByRole("button", { name: "Dismiss job" }).click();
+await panel.waitFor({ state: "hidden" });
+renameSync(`${folder}/away`, `${folder}/config`);
+
 console.log("the VM is backed up, and restored as a new VM");
 await page.goto(`${address}/#/vms/tiny/backups`);
 await click("Back up now");
@@ -38,6 +64,23 @@ await click("New VM");
 await dialog.getByLabel("Name of the new VM").fill("copy");
 await click("Make the VM");
 await dialog.getByText("copy is restored").waitFor(within(90));
+found.push(...(await findingsInState(page, "a restored VM")));
+await dialog.getByRole("link", { name: "Start copy" }).click();
+await page.getByRole("heading", { name: "Start copy?" }).waitFor();
+await page.keyboard.press("Escape");
+
+console.log("the page of jobs has the files of a job whose dialog was closed");
+await page.goto(`${address}/#/vms/tiny/backups`);
+await click("Files");
+await dialog.getByLabel("File or folder").fill("/letter");
+await click("Read the files");
+await click("Close", dialog);
+await page.goto(`${address}/#/jobs`);
+await page.reload();
+await page.getByRole("button", { name: "Save the files" }).waitFor(within(240));
+found.push(...(await findingsInState(page, "jobs with results")));
+const [download] = await Promise.all([page.waitForEvent("download"), click("Save the files")]);
+assert.match(readFileSync(await download.path(), "utf8"), /Dear Anna/);
 
 assert.deepEqual(found, []);
 await browser.close();

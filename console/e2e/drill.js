@@ -32,7 +32,7 @@ console.log("the report has the guest's screen");
 await button("Report").waitFor(within(240));
 await button("Report").scrollIntoViewIfNeeded();
 assert.deepEqual(await findingsInState(page, "list of drills"), []);
-await button("Report").click();
+await page.getByRole("link", { name: "Open the report" }).click();
 await page.getByRole("img", { name: "The screen after" }).evaluate((picture) => picture.decode());
 await page.getByText("Restore of tiny: kept").waitFor();
 await page.getByText("bare (Level 0): not proved").waitFor();

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { actsOn } from "./acts.js";
 import { findingsInState } from "./axe.js";
 import { accept, open } from "./browser.js";
+import { letFail } from "./failing.js";
 import { done, lab } from "./lab.js";
 
 const [address, secret, vm] = process.argv.slice(2);
@@ -25,6 +26,9 @@ console.log("a host without an older state is refused");
 await click("Go back to what h1 kept", dialog);
 await refused("no older state to restore");
 const found = await findingsInState(page, "going back to an older state");
+await letFail(page, "going back", () => click("Go back to what h2 kept", dialog), "h2");
+await click("Go back to an older state");
+await dialog.getByRole("textbox").fill(vm);
 await confirm("Go back to what h2 kept");
 await click("Start");
 await confirm("Start");

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { actsOn } from "./acts.js";
 import { findingsInState } from "./axe.js";
 import { accept, open } from "./browser.js";
+import { letFail } from "./failing.js";
 import { done } from "./lab.js";
 
 const [address, secret, vm] = process.argv.slice(2);
@@ -28,6 +29,8 @@ await confirm("Disk 0: h1 is right");
 await page.getByText("h2 keeps the blocks that a repair has replaced").waitFor();
 
 console.log("that was the wrong host, so h2 gets its blocks back");
+await click("Put replaced blocks back");
+await letFail(page, "putting blocks back", () => click("Put them back on h2", dialog));
 await click("Put replaced blocks back");
 await confirm("Put them back on h2");
 await page.getByText("h2 keeps the blocks that a repair has replaced").waitFor({ state: "hidden" });

@@ -4,6 +4,7 @@
   import { POOLS } from "./address";
   import { connection } from "./live/connection.svelte";
   import Icon from "./parts/Icon.svelte";
+  import JobPanel from "./parts/JobPanel.svelte";
   import Keys from "./parts/Keys.svelte";
   import Logo from "./parts/Logo.svelte";
   import Mark from "./parts/Mark.svelte";
@@ -175,6 +176,7 @@
         </p>
       {/if}
     </main>
+    {#if store.pool}<JobPanel />{/if}
   </div>
 </div>
 {#if opens === "search"}<Palette close={() => (opens = null)} />{:else if opens === "keys"}<Keys close={() => (opens = null)} />{/if}

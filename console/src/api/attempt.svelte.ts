@@ -1,4 +1,6 @@
 // One thing at a time that a person asks of the pool, and what the pool answered.
+import { begun } from "../live/begun.svelte";
+import { jobsOf } from "../words/jobs";
 import { Refusal } from "./client";
 import type { ApiError, Done } from "./types";
 
@@ -7,14 +9,20 @@ export class Attempt {
   problem = $state.raw<ApiError | null>(null);
   /** Set when the pool has accepted everything: what the person should know, and the job that continues. */
   done = $state.raw<Done | null>(null);
+  /** The jobs that the answer names. */
+  jobs = $state.raw<number[]>([]);
 
   /** Does `work`. The answer says whether the pool has accepted all of it. */
   async make(work: () => Promise<unknown>): Promise<boolean> {
     this.isBusy = true;
     this.problem = null;
     this.done = null;
+    this.jobs = [];
     try {
-      this.done = doneOf(await work());
+      const answer = await work();
+      this.done = doneOf(answer);
+      this.jobs = jobsOf(answer);
+      for (const job of this.jobs) begun.add(job);
       return true;
     } catch (error) {
       this.problem = error instanceof Refusal ? error.error : unexpected(error);

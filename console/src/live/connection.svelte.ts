@@ -4,6 +4,7 @@ import type { Host } from "../api/types";
 import { inPool } from "../address";
 import { router } from "../router.svelte";
 import { session } from "../session.svelte";
+import { begun } from "./begun.svelte";
 import { follow } from "./follow";
 import { Store } from "./store.svelte";
 
@@ -75,6 +76,7 @@ class Connection {
     this.#end?.abort();
     this.#end = null;
     this.store.forget();
+    begun.forget();
     this.isLive = false;
   }
 

@@ -101,14 +101,16 @@
     sessionStorage.removeItem(DRAFT);
     const level = entered.level;
     let next = to("vms", vm.name);
+    const jobs = [vm.job];
     try {
-      if (level > 0) await act(() => protect(vm, level));
+      if (level > 0) jobs.push((await act(() => protect(vm, level))).job);
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
       // The VM is there. That page says which levels are possible, and why not.
       next = to("vms", vm.name, "protect");
     }
     location.hash = next;
+    return { jobs };
   }
   /** Leaves out what was not chosen, because a pool master of an earlier version does not know it. */
   function devices(): Pick<VmCreate, "nic_model" | "extras"> {

@@ -2,10 +2,9 @@
 <script lang="ts">
   import { api, ask } from "../api/client";
   import { pathOf } from "../api/names";
-  import type { Backup, Vm } from "../api/types";
+  import type { Backup, Done, Vm } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { hindrance, lacks } from "../rights";
-  import { save } from "../save";
   import { session } from "../session.svelte";
   import { backupsVersion } from "../words/backups";
   import { size, when } from "../words/amounts";
@@ -29,11 +28,10 @@
   let target = $state("");
   let noFreeze = $state(false);
   let typed = $state("");
-  let begun = $state<number | null>(null);
+  let isBegun = $state(false);
   let chosen = $state.raw<{ what: What; backup: Backup } | null>(null);
   const off = $derived(hindrance("administrator"));
   const version = $derived(changes + undeleted + shown + backupsVersion(store.jobs));
-  const job = $derived(store.jobs.find((job) => job.number === begun));
 
   const path = ({ id }: Backup) => ({ params: { path: { id } } });
   const short = ({ id }: Backup) => id.slice(0, 8);
@@ -58,19 +56,16 @@
   }
   function choose(what: What, backup: Backup) {
     typed = "";
-    begun = null;
+    isBegun = false;
     chosen = { what, backup };
   }
-  async function newVm(backup: Backup) {
-    begun = (await ask(api().POST("/v1/backups/{id}/restore", { ...path(backup), body: { name: typed } }))).job;
+  async function begin(request: Promise<Done>): Promise<Done> {
+    const done = await request;
+    isBegun = true;
+    return done;
   }
-  async function extract(backup: Backup) {
-    begun = (await ask(api().POST("/v1/backups/{id}/files", { ...path(backup), body: { paths: [typed.trim()] } }))).job;
-  }
-  async function download(backup: Backup) {
-    const file = await ask(api().GET("/v1/backup-files/{job}", { params: { path: { job: String(begun) } }, parseAs: "blob" }));
-    save(`${backup.vm}-${short(backup)}.tar`, "application/x-tar", file);
-  }
+  const newVm = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/restore", { ...path(backup), body: { name: typed } })));
+  const extract = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/files", { ...path(backup), body: { paths: [typed.trim()] } })));
   const over = (backup: Backup) => ({
     name: "Restore the disks",
     text: `The disks of ${backup.vm} get the content of the backup. First, Evenkeel takes a snapshot of their present state.`,
@@ -148,12 +143,8 @@
   {:else if what === "delete"}
     <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
   {:else}
-    <Dialog title="{what === 'new' ? 'Make a new VM' : 'Read files'} from the backup {short(backup)}" isDone={begun !== null} {close}>
-      {#if what === "files" && job?.state === "done"}
-        <Form button="Save the files" send={() => download(backup)}><p>The tar file is ready.</p></Form>
-      {:else if begun !== null}
-        <p role="status">Job {begun}{job?.state === "failed" ? " has failed" : ""}: {job?.message ?? "it begins"}</p>
-      {:else if what === "new"}
+    <Dialog title="{what === 'new' ? 'Make a new VM' : 'Read files'} from the backup {short(backup)}" isDone={isBegun} {close}>
+      {#if what === "new"}
         <Form button="Make the VM" send={() => newVm(backup)}>
           <label>Name of the new VM <input required maxlength="63" bind:value={typed} /></label>
         </Form>

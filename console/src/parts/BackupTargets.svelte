@@ -68,12 +68,12 @@
     chosen = { what, target };
   }
   async function add() {
-    const { key, notes } = await ask(api().POST("/v1/backup-targets/{name}", { ...path(name.trim()), body: given(fresh) }));
+    const { key, notes, job } = await ask(api().POST("/v1/backup-targets/{name}", { ...path(name.trim()), body: given(fresh) }));
     if (key) keys = [...keys, { name: name.trim(), key }];
     name = "";
     fresh = empty();
     changes += 1;
-    return { notes, job: null };
+    return { notes, job };
   }
   async function confirm(name: string) {
     await ask(api().POST("/v1/backup-targets/{name}/key", { ...path(name), body: { key: edited.key } }));
@@ -115,7 +115,7 @@
       command: `ev backup-restore-all ${name}`,
       act: async () => {
         const { jobs, notes } = await ask(api().POST("/v1/backup-targets/{name}/restore", path(name)));
-        return { notes: [`${count(jobs.length, "VM")} will be restored. The page Jobs shows the progress`, ...notes], job: null };
+        return { notes: [`${count(jobs.length, "VM")} will be restored`, ...notes], jobs };
       },
     },
     remove: {

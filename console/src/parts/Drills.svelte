@@ -4,12 +4,13 @@
   import type { Drill } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
+  import { router } from "../router.svelte";
   import { capital, when } from "../words/amounts";
   import { drillMark } from "../words/drill";
-  import Ask from "./Ask.svelte";
   import Button from "./Button.svelte";
   import DrillPlan from "./DrillPlan.svelte";
   import DrillReport from "./DrillReport.svelte";
+  import JobHere from "./JobHere.svelte";
   import List from "./List.svelte";
   import Mark from "./Mark.svelte";
 
@@ -17,41 +18,35 @@
   const jobs = $derived(store.jobs.filter((job) => job.kind === "drill"));
   const running = $derived(jobs.find((job) => job.state === "under-way"));
   const ended = $derived(Math.max(0, ...jobs.filter((job) => job.state !== "under-way").map((job) => job.number)));
-  let open = $state.raw<"plan" | "cancel" | Drill | null>(null);
-  const close = () => (open = null);
-  const load = async () => (await ask(api().GET("/v1/drills"))).toReversed();
-  const cancel = {
-    name: "Stop the drill",
-    text: "A VM that was taken over returns to its host first.",
-    command: "ev drill --cancel",
-    act: () => ask(api().DELETE("/v1/drill")),
-  };
+  /** A drill that ends without a report is in no row. */
+  const unlisted = $derived(jobs[0]?.result?.has_report ? undefined : jobs[0]);
+  let isPlanning = $state(false);
+  let drills = $state.raw<Drill[]>([]);
+  /** The address names the report, so that its job can link to it. */
+  const reported = $derived(drills.find((drill) => String(drill.number) === router.chosen("report")));
+  const load = async () => (drills = (await ask(api().GET("/v1/drills"))).toReversed());
 </script>
 
 <h2>Drills</h2>
 <p>A drill tests takeovers, backups, receivers, private links and the quorum server.</p>
 <p>
-  <Button off={hindrance("administrator")} onclick={() => (open = running ? "cancel" : "plan")}>
-    {running ? "Cancel the drill" : "Plan a drill"}
-  </Button>
-  <span role="status">{running ? `${capital(running.message)} …` : ""}</span>
+  <Button off={hindrance("administrator") || (running ? "A drill is under way." : "")} onclick={() => (isPlanning = true)}>Plan a drill</Button>
 </p>
+{#if unlisted}<JobHere number={unlisted.number} />{/if}
 <List label="Drills" version={ended} {load} headings={["Drill", "Ended", "Result", ""]} empty="There was no drill yet.">
   {#snippet row(drill: Drill)}
     <tr>
       <th scope="row">{drill.number}</th>
       <td>{when(drill.ended, store.time)}</td>
       <td><Mark kind={drillMark(drill)} /> {capital(drill.summary)}</td>
-      <td><Button off={hindrance("viewer")} onclick={() => (open = drill)}>Report</Button></td>
+      <td><Button off={hindrance("viewer")} onclick={() => router.choose({ report: String(drill.number) })}>Report</Button></td>
     </tr>
   {/snippet}
 </List>
-{#if open === "plan"}
-  <DrillPlan {close} />
-{:else if open === "cancel"}
-  <Ask title="Cancel the drill" choices={[cancel]} {close} />
-{:else if open}
-  <DrillReport drill={open} {close} />
+{#if isPlanning}
+  <DrillPlan close={() => (isPlanning = false)} />
+{:else if reported}
+  {#key reported.number}<DrillReport drill={reported} close={() => router.choose({ report: "" })} />{/key}
 {/if}
 
 <style>

@@ -57,7 +57,7 @@
     text:
       chosen === 0
         ? `${vm.name} continues to run on ${vm.active ?? vm.hosts[0]}. Its copy on the other host is removed.`
-        : `${vm.name} continues to run. Its present protection stays until the new one is complete. The overview shows the progress.${overwritten ? ` ${lossOf(`the disk of ${vm.name} on ${keeper}`, overwritten)}` : ""}`,
+        : `${vm.name} continues to run. Its present protection stays until the new one is complete.${overwritten ? ` ${lossOf(`the disk of ${vm.name} on ${keeper}`, overwritten)}` : ""}`,
     command: chosen === 0 ? `ev vm-unprotect ${quoted(vm.name)}` : `ev vm-protect ${quoted(vm.name)} --level ${chosen}${second ? ` --host ${quoted(second)}` : ""}${overwritten ? ` --overwrite ${quoted(target.trim())}` : ""}`,
     danger: chosen < vm.level || overwritten !== null,
     act: () => protect(vm, chosen, chosen === 0 ? null : second || null, overwritten ? [overwritten] : []),

@@ -12,6 +12,7 @@
   import { quoted } from "../words/quoted";
   import Button from "./Button.svelte";
   import Dialog from "./Dialog.svelte";
+  import JobHere from "./JobHere.svelte";
   import Mark from "./Mark.svelte";
 
   const { vms, clear }: { vms: Vm[]; clear: () => void } = $props();
@@ -94,8 +95,11 @@
     {#if isBegun}
       <ul aria-live="polite">
         {#each lines as { vm, attempt } (vm.uuid)}
-          {@const outcome = outcomeOf(attempt, store.jobs, [vm.name, ...vm.hosts])}
-          <li><Mark kind={outcome.kind} /> <b>{vm.name}</b>: {outcome.words}</li>
+          {@const outcome = outcomeOf(attempt, [vm.name, ...vm.hosts])}
+          <li>
+            {#each attempt.jobs as number (number)}<b>{vm.name}</b><JobHere {number} />
+            {:else}<Mark kind={outcome.kind} /> <b>{vm.name}</b>: {outcome.words}{/each}
+          </li>
         {/each}
       </ul>
     {:else}

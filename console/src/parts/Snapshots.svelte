@@ -5,7 +5,6 @@
   import type { Done, Snapshot, Vm } from "../api/types";
   import { takeSnapshot } from "../api/vms";
   import { connection } from "../live/connection.svelte";
-  import { said } from "../live/said";
   import { hindrance, lacks } from "../rights";
   import { session } from "../session.svelte";
   import { size, when } from "../words/amounts";
@@ -44,6 +43,7 @@
   }
   async function clone(snapshot: Snapshot) {
     made = await ask(api().POST("/v1/snapshots/{id}/clone", { ...path(snapshot), body: { name: newVm } }));
+    return made;
   }
   const revert = (snapshot: Snapshot) => ({
     name: "Go back to it",
@@ -103,14 +103,9 @@
   {@const { what, snapshot } = chosen}
   {#if what === "clone"}
     <Dialog title="Make a new VM from {snapshot.name}" isDone={made !== null} close={() => (chosen = null)}>
-      {#if made}
-        <p role="status">Evenkeel is making {newVm}. When its disks are copied, it is in the list of VMs, shut down.</p>
-        {#each made.notes as note (note)}<p>{said(note)}</p>{/each}
-      {:else}
-        <Form button="Make the VM" send={() => clone(snapshot)}>
-          <label>Name of the new VM <input required maxlength="63" bind:value={newVm} /></label>
-        </Form>
-      {/if}
+      <Form button="Make the VM" send={() => clone(snapshot)}>
+        <label>Name of the new VM <input required maxlength="63" bind:value={newVm} /></label>
+      </Form>
     </Dialog>
   {:else if what === "export"}
     <Export {snapshot} close={() => (chosen = null)} />
