@@ -53,7 +53,7 @@ console.log("the keyboard alone reaches the screen, and leaves it");
 await watcher.goto(`${address}/#/vms/${vm}/console`);
 await watcher.getByText("gives the keyboard back").waitFor();
 const focused = () => watcher.evaluate(() => document.activeElement.id || document.activeElement.tagName);
-await watcher.getByRole("button", { name: "Serial line" }).focus();
+await watcher.getByRole("button", { name: "Full screen" }).focus();
 for (const [key, expected] of [["Tab", "CANVAS"], ["Tab", "CANVAS"], ["Control+]", "after-console"]]) {
   await watcher.keyboard.press(key);
   assert.equal(await focused(), expected, `after ${key}`);

@@ -1,11 +1,11 @@
-<!-- The CD in a VM's drive, and whether the next start boots from it. A running guest keeps the devices that it was started with. -->
+<!-- Inserts a CD into a drive of a VM or ejects it, and says whether the next start boots from it. -->
 <script lang="ts">
   import { untrack } from "svelte";
   import { api, ask } from "../api/client";
   import { chosenCd } from "../api/library";
   import { pathOf } from "../api/names";
   import { Transfer } from "../api/transfer.svelte";
-  import type { Vm } from "../api/types";
+  import type { Done, LibraryFile, Vm } from "../api/types";
   import { lacks } from "../rights";
   import { cdIn } from "../words/vm";
   import CdFields from "./CdFields.svelte";
@@ -13,32 +13,65 @@
   import Sending from "./Sending.svelte";
 
   const { vm }: { vm: Vm } = $props();
-  const next = untrack(() => vm.next_boot ?? vm.boot);
+  const atNextStart = (isSecond: boolean): LibraryFile | null | undefined => (isSecond ? (vm.next_devices ?? vm.devices)?.driver_cd : cdIn(vm.next_boot ?? vm.boot));
+  const hasFirst = untrack(() => vm.boot.from !== "kernel");
 
-  let hash = $state(cdIn(next)?.blake3 ?? "");
+  let isSecond = $state(!hasFirst);
+  let hash = $state(untrack(() => atNextStart(isSecond)?.blake3 ?? ""));
   let files = $state.raw<FileList | null>(null);
-  let boots = $state(next.from === "iso-once");
+  let wantsBoot = $state(untrack(() => vm.next_boot?.from === "iso-once"));
+  let when = $state<"now" | "forced" | "next-start">("now");
   const transfer = new Transfer();
   const isChosen = $derived(hash !== "" || (files?.length ?? 0) > 0);
-  const off = $derived(lacks("administrator") || (vm.boot.from === "kernel" ? "It boots a kernel of the library, and has no CD drive." : ""));
+  const boots = $derived(wantsBoot && isChosen && !isSecond);
+  const inserted = $derived(vm.power === "off" ? atNextStart(isSecond) : isSecond ? vm.devices?.driver_cd : cdIn(vm.boot));
 
-  async function change() {
+  function chooseDrive(second: boolean): void {
+    [isSecond, hash] = [second, atNextStart(second)?.blake3 ?? ""];
+  }
+
+  async function change(): Promise<Done | null> {
     const chosen = await transfer.make(async (tell, signal) => ({ iso: await chosenCd(files, hash, tell, signal) }));
     if (!chosen) return null;
     const cd = chosen.iso ? { iso: chosen.iso } : "none";
-    return ask(api().PUT("/v1/vms/{vm}/cd", { ...pathOf(vm), body: { cd, boot_once: isChosen && boots } }));
+    // A pool master of an earlier version does not know the time.
+    const time = when === "now" ? undefined : when;
+    if (isSecond) return ask(api().PUT("/v1/vms/{vm}/devices", { ...pathOf(vm), body: { nic_model: null, driver_cd: cd, ...(time && { driver_cd_when: time }) } }));
+    return ask(api().PUT("/v1/vms/{vm}/cd", { ...pathOf(vm), body: { cd, boot_once: boots, ...(time && { when: time }) } }));
   }
 </script>
 
-<Form button="Change the CD" send={change} {off}>
-  <CdFields bind:hash bind:files />
+<Form button={isChosen ? "Insert the CD" : "Eject the CD"} send={change} off={lacks("administrator")}>
   <label>
-    The next start boots from
-    <select bind:value={boots} disabled={!isChosen}>
-      <option value={false}>its disk</option>
-      <option value={true}>the CD, this once</option>
+    Drive
+    <select bind:value={() => isSecond, chooseDrive}>
+      {#if hasFirst}<option value={false}>first</option>{/if}
+      <option value={true}>second, for drivers</option>
     </select>
-    <small>While the disk is empty, it always boots from the CD</small>
+    <small>{inserted ? `It has ${inserted.name}` : "It has no CD"}</small>
   </label>
+  {#key isSecond}<CdFields bind:hash bind:files />{/key}
+  {#if !isSecond}
+    <label>
+      The next start boots from
+      <select bind:value={wantsBoot} disabled={!isChosen}>
+        <option value={false}>its disk</option>
+        <option value={true}>the CD, this once</option>
+      </select>
+      <small>While the disk is empty, it always boots from the CD</small>
+    </label>
+  {/if}
+  {#if vm.power !== "off" && !boots}
+    <label>
+      When
+      <select bind:value={when}>
+        <option value="now">now</option>
+        <option value="forced">now, by force</option>
+        <option value="next-start">at the next start</option>
+      </select>
+      {#if when === "forced"}<small>Programs that read the present CD get errors</small>{/if}
+      {#if vm.level === 3 && when !== "next-start"}<small>The standby then needs the guest's memory again. Until it has that, the VM is not fully protected</small>{/if}
+    </label>
+  {/if}
 </Form>
 <Sending {transfer} />

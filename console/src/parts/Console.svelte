@@ -7,6 +7,7 @@
   import { lacks } from "../rights";
   import { to } from "../router.svelte";
   import { session } from "../session.svelte";
+  import ScreenTools from "./ScreenTools.svelte";
 
   const { vm }: { vm: Vm } = $props();
   const AGAIN_MS = 1_000;
@@ -15,6 +16,7 @@
 
   let shows = $state<"screen" | "serial">("screen");
   let place = $state<HTMLElement>();
+  let frame = $state<HTMLElement>();
   let isOpen = $state(false);
   /** Attempts in a row that have opened nothing. */
   let failures = $state(0);
@@ -32,7 +34,7 @@
   function giveKeyboardBack(event: KeyboardEvent) {
     if (!(event.ctrlKey && event.key === "]")) return;
     event.stopPropagation();
-    document.getElementById("after-console")?.focus();
+    (document.fullscreenElement?.querySelector("button") ?? document.getElementById("after-console"))?.focus();
   }
 
   $effect(() => {
@@ -96,7 +98,10 @@
 {#if off}
   <p class="panel empty">{off}</p>
 {:else if shows === "screen"}
-  <div class="screen" bind:this={place} onkeydowncapture={giveKeyboardBack}></div>
+  <div class="frame" bind:this={frame}>
+    {#if frame}<ScreenTools {vm} {frame} />{/if}
+    <div class="screen" bind:this={place} onkeydowncapture={giveKeyboardBack}></div>
+  </div>
 {:else}
   <iframe class="screen" title="Serial line of {vm.name}" src="/serial.html#{encodeURIComponent(`${vm.uuid},${connection.address}`)}"></iframe>
 {/if}
@@ -115,10 +120,23 @@
   }
   .screen {
     width: 100%;
-    height: max(360px, calc(100vh - 290px));
+    height: max(360px, calc(100vh - 330px));
     background: #000;
     border: 0;
     border-radius: 9px;
     overflow: hidden;
+  }
+  .frame {
+    display: flex;
+    flex-direction: column;
+    gap: 8px;
+  }
+  .frame:fullscreen {
+    padding: 8px;
+    background: var(--panel);
+  }
+  .frame:fullscreen .screen {
+    flex: 1;
+    height: 0;
   }
 </style>

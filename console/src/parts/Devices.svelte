@@ -1,16 +1,12 @@
-<!-- The kind of a VM's network adapters and disks, its TPM and watchdog, and a CD with drivers. A running guest keeps the devices that it was started with. -->
+<!-- The kind of a VM's network adapters and disks, and its TPM and watchdog. A running guest keeps the devices that it was started with. -->
 <script lang="ts">
   import { untrack } from "svelte";
   import { api, ask } from "../api/client";
-  import { chosenCd } from "../api/library";
   import { pathOf } from "../api/names";
-  import { Transfer } from "../api/transfer.svelte";
   import type { Vm } from "../api/types";
   import { lacks } from "../rights";
   import { busOf, DISK_BUSES, NIC_MODELS } from "../words/vm";
-  import CdFields from "./CdFields.svelte";
   import Form from "./Form.svelte";
-  import Sending from "./Sending.svelte";
 
   const { vm }: { vm: Vm } = $props();
   const next = $derived(vm.next_devices ?? vm.devices);
@@ -20,18 +16,12 @@
   let watchdog = $state(untrack(() => next.extras?.watchdog ?? false));
   let addsTpm = $state(false);
   const changesBus = $derived(bus !== busOf(next.extras, vm.windows));
-  let hash = $state(untrack(() => next.driver_cd?.blake3 ?? ""));
-  let files = $state.raw<FileList | null>(null);
-  const transfer = new Transfer();
   const losesAddresses = $derived(vm.windows && vm.nics.length > 0 && model !== next.nic_model);
 
-  async function change() {
-    const chosen = await transfer.make(async (tell, signal) => ({ iso: await chosenCd(files, hash, tell, signal) }));
-    if (!chosen) return null;
-    const driver_cd = chosen.iso ? { iso: chosen.iso } : "none";
+  function change() {
     // A pool master of an earlier version knows none of these.
     const extras = { ...(changesBus && { disk_bus: bus }), ...(addsTpm && { add_tpm: true }), ...(watchdog !== (next.extras?.watchdog ?? false) && { watchdog }) };
-    return ask(api().PUT("/v1/vms/{vm}/devices", { ...pathOf(vm), body: { nic_model: model, driver_cd, ...extras } }));
+    return ask(api().PUT("/v1/vms/{vm}/devices", { ...pathOf(vm), body: { nic_model: model, driver_cd: null, ...extras } }));
   }
 </script>
 
@@ -54,6 +44,4 @@
   {#if vm.firmware === "uefi" && !next.extras?.tpm}
     <label>TPM <select bind:value={addsTpm}><option value={false}>none</option><option value={true}>add one, for good</option></select></label>
   {/if}
-  <CdFields what="CD with drivers" bind:hash bind:files />
 </Form>
-<Sending {transfer} />

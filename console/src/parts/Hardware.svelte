@@ -57,7 +57,7 @@
     <Fold title="Change the machine type"><MachineType {vm} /></Fold>
     <!-- The console's search can open this part of the page. -->
     <Fold title="Change the CD" open={router.chosen("do") === "cd"}><Cd {vm} /></Fold>
-    {#if vm.devices}<Fold title="Change the kind of network adapters or disks, the CD with drivers, TPM or watchdog"><Devices {vm} /></Fold>{/if}
+    {#if vm.devices}<Fold title="Change the kind of network adapters or disks, TPM or watchdog"><Devices {vm} /></Fold>{/if}
   {/key}
 {/if}
 <Care {vm} />
