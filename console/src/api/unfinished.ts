@@ -1,7 +1,7 @@
 // Remembers which host gets a disk image, and under which name. So the upload continues after the page was loaded again.
 import type { ImageHome } from "./types";
 
-export type Unfinished = ImageHome & { id: string };
+export type Unfinished = ImageHome & { id: string; configuration: string };
 
 /** A page can't see more of a file before it reads all of it. */
 const keyOf = (file: File) => `evenkeel.image.${file.size}.${file.lastModified}.${file.name}`;

@@ -47,11 +47,11 @@ export async function toLibrary(file: File, progress: Progress, signal: AbortSig
 type Disk = Image & { state: "ready" };
 
 /** The disk images of a new VM, converted on the host that it will run on. Without a `host`, the pool chooses one for all of them. */
-export async function toDisks(files: readonly File[], host: string, progress: Progress, signal: AbortSignal): Promise<Disk[]> {
+export async function toDisks(files: readonly File[], host: string, progress: Progress, signal: AbortSignal, configuration = ""): Promise<Disk[]> {
   const disks: Disk[] = [];
   for (const [place, file] of files.entries()) {
     const tell: Progress = (part, what) => progress(part, files.length > 1 ? `Disk image ${place + 1} of ${files.length}. ${what}` : what);
-    const disk = await toDisk(file, disks[0]?.host ?? host, tell, signal);
+    const disk = await toDisk(file, disks[0]?.host ?? host, tell, signal, configuration);
     // The host has found an exported VM in the file, although its name does not say so.
     if (disk.vm && files.length > 1) throw new Refusal(faultOfCompany(file));
     disks.push(disk);
@@ -59,11 +59,11 @@ export async function toDisks(files: readonly File[], host: string, progress: Pr
   return disks;
 }
 
-async function toDisk(file: File, wanted: string, progress: Progress, signal: AbortSignal): Promise<Disk> {
-  const place = await placeFor(file, wanted);
+async function toDisk(file: File, wanted: string, progress: Progress, signal: AbortSignal, configuration: string): Promise<Disk> {
+  const place = await placeFor(file, wanted, configuration);
   const { id, host } = place;
   const question = (until: AbortSignal) => ask(api().GET("/v1/images/{id}/upload", { params: { path: { id }, query: { host } }, signal: until }));
-  const query = { host, ...(place.takes_names ? { name: file.name } : {}) };
+  const query = { host, ...(place.takes_names ? { name: file.name } : {}), ...(configuration && { configuration }) };
   await send(file, { path: `/v1/images/${id}`, query, question }, progress, signal);
   const image = await converted(place, progress, signal);
   if (image.state === "failed") {
@@ -74,10 +74,10 @@ async function toDisk(file: File, wanted: string, progress: Progress, signal: Ab
 }
 
 /** Where this image is being sent to already, or else where it belongs: on the host `wanted`, or on one that the pool chooses. */
-async function placeFor(file: File, wanted: string): Promise<Unfinished> {
+async function placeFor(file: File, wanted: string, configuration: string): Promise<Unfinished> {
   const known = unfinishedOf(file);
-  if (known && (!wanted || known.host === wanted) && connection.store.hosts.some((host) => host.name === known.host && host.state !== "dead")) return known;
-  const place = { ...(await ask(api().GET("/v1/images/home", { params: { query: { host: wanted } } }))), id: crypto.randomUUID() };
+  if (known?.configuration === configuration && (!wanted || known.host === wanted) && connection.store.hosts.some((host) => host.name === known.host && host.state !== "dead")) return known;
+  const place = { ...(await ask(api().GET("/v1/images/home", { params: { query: { host: wanted } } }))), id: crypto.randomUUID(), configuration };
   keepUnfinished(file, place);
   return place;
 }

@@ -29,7 +29,7 @@
 
   const DRAFT = "evenkeel.new-vm";
   /** What is entered stays when the page is loaded again. Files can't be kept by a page. */
-  const empty = { name: "", from: "cd", cd: "", vcpus: 2, memory: 2 as number | string, disk: 20 as number | string, network: null as string | null, level: 2, uefi: false, windows: false, drivers: "", start: true, command: "", host: "", order: 100, mac: "", others: [] as string[], disks: "", emptyDisk: { ...NEW_DISK }, fullDisk: { ...NEW_DISK }, bus: "" as DiskBus | "", nic: "" as Devices["nic_model"] | "", guard: "", watchdog: false, keepsMacs: false, cloud: { ...NO_CLOUD } };
+  const empty = { name: "", from: "cd", cd: "", vcpus: 2, memory: 2 as number | string, disk: 20 as number | string, network: null as string | null, level: 2, uefi: false, windows: false, drivers: "", start: true, command: "", host: "", order: 100, mac: "", others: [] as string[], disks: "", emptyDisk: { ...NEW_DISK }, fullDisk: { ...NEW_DISK }, bus: "" as DiskBus | "", nic: "" as Devices["nic_model"] | "", guard: "", watchdog: false, keepsMacs: false, configuration: "", cloud: { ...NO_CLOUD } };
 
   const store = connection.store;
   let entered = $state({ ...empty, ...(JSON.parse(sessionStorage.getItem(DRAFT) ?? "{}") as Partial<typeof empty>) });
@@ -74,7 +74,7 @@
     const body = await transfer.make(async (tell, signal): Promise<VmCreate | null> => {
       const driver_cd = windows && !hasHardware ? await chosenCd(drivers, entered.drivers, tell, signal) : null;
       if (sent.length) {
-        const converted = await toDisks(sent, hasHardware ? "" : entered.host, tell, signal);
+        const converted = await toDisks(sent, hasHardware ? "" : entered.host, tell, signal, hasHardware ? entered.configuration.trim() : "");
         const from = { driver_cd, host: converted[0]?.host ?? null, boot: { from: "disk" } } as const;
         const exported = converted[0]?.vm;
         if (exported && !described) {
@@ -157,6 +157,7 @@
     {/if}
     {#if hasHardware}
       <p class="quiet">The VM gets the hardware that it had when it was exported. It is connected to the networks of the same names.</p>
+      <label>Configuration <input bind:value={entered.configuration} oninput={() => (found = null)} /><small>For an appliance in several sizes. Empty: its default size</small></label>
       <label>MAC addresses <select bind:value={entered.keepsMacs}><option value={false}>new ones</option><option value={true}>those that it had</option></select>{#if entered.keepsMacs}<small>The old VM must not run any more</small>{/if}</label>
     {:else}
       <label>Processors <input type="number" min="1" max="64" required bind:value={entered.vcpus} /></label>
