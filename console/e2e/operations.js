@@ -107,7 +107,10 @@ await page.getByLabel("Disk images").setInputFiles({ name: "cloud.raw", mimeType
 await page.getByLabel("Memory in GiB").fill("64 MiB");
 await page.getByLabel("Disk in GiB").fill("8M");
 await page.getByText("For a cloud image").click();
-await page.getByLabel("Public keys of SSH").fill("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5 anna");
+await page.getByLabel("Public keys of SSH").fill("ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQF\nBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g anna");
+await page.getByLabel("IP address").fill("192.0.2.400/24");
+await click("Create");
+await page.getByRole("main").getByText('"192.0.2.400" is no IP address').waitFor();
 await page.getByLabel("IP address").fill("192.0.2.7/24");
 await look(page, "a cloud image");
 await click("Create");

@@ -1,6 +1,5 @@
-// The first settings of a cloud image, as an archive of which the host makes a disk for cloud-init.
+// The first settings of a cloud image, as an archive. The host checks them, and makes a disk for cloud-init.
 import { archiveOf } from "./archive";
-import type { ApiError } from "./types";
 
 export interface CloudFields {
   /** Public keys of SSH, one on each line. */
@@ -18,31 +17,9 @@ export function newMac(): string {
   return ["52:54:00", ...[...crypto.getRandomValues(new Uint8Array(3))].map((byte) => byte.toString(16).padStart(2, "0"))].join(":");
 }
 
-const keysOf = (fields: CloudFields) =>
-  fields.keys
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
-
-/** Why cloud-init could not use these fields, and what to do. */
-export function faultOfCloud(fields: CloudFields): ApiError | null {
-  const [keys, address] = [keysOf(fields), fields.address.trim()];
-  if (!keys.every((line) => /(^|\s)(ssh|ecdsa|sk)-\S+\s+AAAA/.test(line))) {
-    return {
-      error: "invalid",
-      message: "a line of the keys is no public key of SSH",
-      hint: "paste the content of a file such as id_ed25519.pub",
-    };
-  }
-  if (address && !/^[\da-f.:]+\/\d{1,3}$/i.test(address)) {
-    return { error: "invalid", message: `${address} is no IP address with a prefix`, hint: "enter it like 192.0.2.7/24" };
-  }
-  return null;
-}
-
 /** `null`: nothing was entered. `settings` is a file with user data. */
 export function seedOf(name: string, mac: string, fields: CloudFields, settings: File | undefined): File | null {
-  const keys = keysOf(fields);
+  const keys = fields.keys.trim() ? [fields.keys] : [];
   const [address, gateway] = [fields.address.trim(), fields.gateway.trim()];
   if (!keys.length && !address && !settings) return null;
   const json = (value: object, file: string) => new File([JSON.stringify(value)], file);
@@ -50,7 +27,7 @@ export function seedOf(name: string, mac: string, fields: CloudFields, settings:
     type: address.includes(":") ? "static6" : "static",
     address,
     ...(gateway && { gateway }),
-    dns_nameservers: fields.dns.split(/[\s,]+/).filter(Boolean),
+    dns_nameservers: [fields.dns],
   };
   const mac_address = mac
     .toLowerCase()

@@ -73,10 +73,16 @@ async function toDisk(file: File, wanted: string, progress: Progress, signal: Ab
   return image;
 }
 
+/** The host on which the upload of this file can continue. Empty: there is none. */
+export function hostOfUnfinished(file: File | undefined): string {
+  const known = file && unfinishedOf(file);
+  return connection.store.hosts.find((host) => host.name === known?.host && host.state !== "dead")?.name ?? "";
+}
+
 /** Where this image is being sent to already, or else where it belongs: on the host `wanted`, or on one that the pool chooses. */
 async function placeFor(file: File, wanted: string, configuration: string): Promise<Unfinished> {
   const known = unfinishedOf(file);
-  if (known?.configuration === configuration && (!wanted || known.host === wanted) && connection.store.hosts.some((host) => host.name === known.host && host.state !== "dead")) return known;
+  if (known?.configuration === configuration && (!wanted || known.host === wanted) && hostOfUnfinished(file)) return known;
   const place = { ...(await ask(api().GET("/v1/images/home", { params: { query: { host: wanted } } }))), id: crypto.randomUUID(), configuration };
   keepUnfinished(file, place);
   return place;

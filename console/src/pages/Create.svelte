@@ -2,14 +2,14 @@
 <script lang="ts">
   import { act } from "../api/act.svelte";
   import { api, ask, Refusal } from "../api/client";
-  import { faultOfCloud, newMac, NO_CLOUD, seedOf } from "../api/cloud";
+  import { newMac, NO_CLOUD, seedOf } from "../api/cloud";
   import { NEW_DISK, placesOfDisk, unconfirmed } from "../api/disks";
   import { faultOfFiles, hardwareOf, isExported, toSend } from "../api/exported";
   import { chosenCd, chosenFile } from "../api/library";
   import { isName, NAME_RULE } from "../api/names";
   import { forgetUnfinished } from "../api/unfinished";
   import { Transfer } from "../api/transfer.svelte";
-  import { toDisks, type Progress } from "../api/upload";
+  import { hostOfUnfinished, toDisks, type Progress } from "../api/upload";
   import type { DescribedVm, Devices, VmCreate } from "../api/types";
   import { protect } from "../api/vms";
   import { connection } from "../live/connection.svelte";
@@ -48,7 +48,7 @@
   const networks = $derived(store.pool?.networks ?? []);
   /** The pool's only network, until the person chooses. */
   const network = $derived(entered.network ?? (networks.length === 1 ? (networks[0]?.name ?? "") : ""));
-  const taken = $derived(store.vms.some((vm) => vm.name === entered.name));
+  const taken = $derived(store.vms.some((vm) => vm.name === entered.name.trim()));
   const wrongName = $derived(entered.name && !isName(entered.name) ? NAME_RULE : taken ? `There is a VM named ${entered.name} already.` : "");
   const isImage = $derived(entered.from === "image");
   /** A disk of a host has the system already. */
@@ -63,18 +63,21 @@
 
   async function create() {
     const sent = isImage ? toSend(images) : [];
-    const fault = isImage ? (faultOfFiles(images) ?? faultOfCloud(entered.cloud)) : null;
+    const fault = isImage ? faultOfFiles(images) : null;
     if (fault) throw new Refusal(fault);
     const { name, vcpus, uefi, windows, start } = entered;
     const common = { name, vcpus, memory_mib: bytesOfGib(entered.memory) / 1024 ** 2, uefi, windows, start_order: entered.order, start, ...devices() };
     const mac = entered.mac || (isImage && entered.cloud.address ? newMac() : null);
-    const seed = isImage ? seedOf(name, mac ?? "", entered.cloud, settings?.[0]) : null;
+    const seed = isImage ? seedOf(name.trim(), mac ?? "", entered.cloud, settings?.[0]) : null;
     const nics = [...(network ? [{ network, mac }] : []), ...entered.others.map((network) => ({ network }))];
     const further = entered.disks.split(/[\s,]+/).filter(Boolean).map((size) => ({ size_bytes: bytesOfGib(size) }));
     const body = await transfer.make(async (tell, signal): Promise<VmCreate | null> => {
       const driver_cd = windows && !hasHardware ? await chosenCd(drivers, entered.drivers, tell, signal) : null;
       if (sent.length) {
-        const converted = await toDisks(sent, hasHardware ? "" : entered.host, tell, signal, hasHardware ? entered.configuration.trim() : "");
+        // The host checks the settings before the large files are sent.
+        const home = hasHardware ? "" : entered.host;
+        const seeds = await toDisks(seed && !hasHardware ? [seed] : [], home || hostOfUnfinished(sent[0]), tell, signal);
+        const converted = await toDisks(sent, seeds[0]?.host ?? home, tell, signal, hasHardware ? entered.configuration.trim() : "");
         const from = { driver_cd, host: converted[0]?.host ?? null, boot: { from: "disk" } } as const;
         const exported = converted[0]?.vm;
         if (exported && !described) {
@@ -85,7 +88,6 @@
           const known = networks.map((one) => one.name);
           return { ...common, ...from, ...hardwareOf(exported, known, network, entered.keepsMacs), start_order: exported.start_order ?? entered.order };
         }
-        const seeds = await toDisks(seed ? [seed] : [], from.host ?? "", tell, signal);
         // Only the first disk can be larger than its image.
         const disks = converted.map(({ id, size_bytes }, number) => ({ size_bytes: number ? size_bytes : Math.max(size_bytes, bytesOfGib(entered.disk)), image: id }));
         return { ...common, ...from, nics, disks: [...disks, ...further, ...seeds.map(({ id, size_bytes }) => ({ size_bytes, image: id }))] };
