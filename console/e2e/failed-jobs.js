@@ -46,13 +46,11 @@ await inDialog("Restore all", "Restore the VMs");
 await inDialog("Plan a drill", "Begin the drill");
 
 await go("vms/till/hardware");
-await page.getByText("Add a disk or a network adapter").click();
+await click("Add a disk");
 await page.getByLabel("Size in GiB").fill("16M");
-await inForm("Add a disk");
-await inForm("Add a network adapter");
-await page.getByText("Make a disk larger").click();
-await page.getByLabel("Its whole new size").fill("32M");
-await inForm("Make the disk larger");
+await inForm("Add the disk");
+await inDialog("Add a network adapter", "Add the adapter");
+await inDialog("Make larger", "Make the disk larger", { place: row(/^Disk 0/), typed: "32M" });
 await inDialog("Restore", "Restore it");
 await inDialog("Remove", "Remove it", { place: row(/^Network/) });
 

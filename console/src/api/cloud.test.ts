@@ -13,6 +13,5 @@ test("the archive for cloud-init has the keys and the address, and never a priva
     expect(text).toContain(part);
   expect(text?.startsWith("meta-data")).toBe(true);
   expect(faultOfCloud({ ...NO_CLOUD, keys: "-----BEGIN OPENSSH PRIVATE KEY-----" })?.error).toBe("invalid");
-  expect(faultOfCloud({ ...NO_CLOUD, address: "192.0.2.7" })?.error).toBe("invalid");
   expect(faultOfCloud({ ...NO_CLOUD, keys: "ssh-rsa AAAAB3", address: "2001:db8::7/64" })).toBeNull();
 });

@@ -70,3 +70,5 @@ export type Verified = Schemas["AuditVerified"];
 export type Vm = Schemas["VmView"];
 export type VmCreate = Schemas["VmCreate"];
 export type UpgradePlan = Schemas["UpgradePlan"];
+export type Browsed = Schemas["BrowseView"];
+export type ScheduleSettings = Schemas["ScheduleSettingsRequest"];

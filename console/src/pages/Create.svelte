@@ -2,7 +2,7 @@
 <script lang="ts">
   import { act } from "../api/act.svelte";
   import { api, ask, Refusal } from "../api/client";
-  import { newMac, NO_CLOUD, seedOf } from "../api/cloud";
+  import { faultOfCloud, newMac, NO_CLOUD, seedOf } from "../api/cloud";
   import { NEW_DISK, placesOfDisk, unconfirmed } from "../api/disks";
   import { faultOfFiles, hardwareOf, isExported, toSend } from "../api/exported";
   import { chosenCd, chosenFile } from "../api/library";
@@ -23,17 +23,25 @@
   import SizeField from "../parts/SizeField.svelte";
   import { lacks } from "../rights";
   import { router, to } from "../router.svelte";
-  import { bytesOfGib } from "../words/amounts";
+  import { bytesOf } from "../api/sizes";
   import { LEVELS } from "../words/levels";
   import { DISK_BUSES, NIC_MODELS, type DiskBus } from "../words/vm";
 
   const DRAFT = "evenkeel.new-vm";
   /** What is entered stays when the page is loaded again. Files can't be kept by a page. */
-  const empty = { name: "", from: "cd", cd: "", vcpus: 2, memory: 2 as number | string, disk: 20 as number | string, network: null as string | null, level: 2, uefi: false, windows: false, drivers: "", start: true, command: "", host: "", order: 100, mac: "", others: [] as string[], disks: "", emptyDisk: { ...NEW_DISK }, fullDisk: { ...NEW_DISK }, bus: "" as DiskBus | "", nic: "" as Devices["nic_model"] | "", guard: "", watchdog: false, keepsMacs: false, configuration: "", cloud: { ...NO_CLOUD } };
+  const empty = { name: "", from: "cd", cd: "", vcpus: null as number | null, memory: "" as number | string, disk: 20 as number | string, network: null as string | null, level: 2, uefi: false, windows: false, drivers: "", start: true, command: "", host: "", order: null as number | null, mac: "", others: [] as string[], further: [] as (number | string)[], emptyDisk: { ...NEW_DISK }, fullDisk: { ...NEW_DISK }, bus: "" as DiskBus | "", nic: "" as Devices["nic_model"] | "", guard: "", watchdog: false, keepsMacs: false, configuration: "", cloud: { ...NO_CLOUD } };
 
   const store = connection.store;
   let entered = $state({ ...empty, ...(JSON.parse(sessionStorage.getItem(DRAFT) ?? "{}") as Partial<typeof empty>) });
   if (router.chosen("from")) entered.from = router.chosen("from");
+  /** Fields that the person has not filled get the defaults of the host. */
+  async function withDefaults() {
+    const usual = await ask(api().GET("/v1/vm-defaults"));
+    entered.memory ||= usual.memory_mib / 1024;
+    return { vcpus: (entered.vcpus ??= usual.vcpus), start_order: (entered.order ??= usual.start_order) };
+  }
+  // Sending the form asks again, and shows an error.
+  withDefaults().catch(() => undefined);
   let files = $state.raw<FileList | null>(null);
   /** The same files, in the order of the VM's disks. */
   let images = $derived([...(files ?? [])]);
@@ -63,14 +71,15 @@
 
   async function create() {
     const sent = isImage ? toSend(images) : [];
-    const fault = isImage ? faultOfFiles(images) : null;
+    const fault = isImage ? (faultOfFiles(images) ?? faultOfCloud(entered.cloud)) : null;
     if (fault) throw new Refusal(fault);
-    const { name, vcpus, uefi, windows, start } = entered;
-    const common = { name, vcpus, memory_mib: bytesOfGib(entered.memory) / 1024 ** 2, uefi, windows, start_order: entered.order, start, ...devices() };
+    const { name, uefi, windows, start } = entered;
+    const common = { name, ...(await withDefaults()), memory_mib: (await bytesOf(entered.memory)) / 1024 ** 2, uefi, windows, start, ...devices() };
     const mac = entered.mac || (isImage && entered.cloud.address ? newMac() : null);
     const seed = isImage ? seedOf(name.trim(), mac ?? "", entered.cloud, settings?.[0]) : null;
     const nics = [...(network ? [{ network, mac }] : []), ...entered.others.map((network) => ({ network }))];
-    const further = entered.disks.split(/[\s,]+/).filter(Boolean).map((size) => ({ size_bytes: bytesOfGib(size) }));
+    const further = await Promise.all(entered.further.map(async (size) => ({ size_bytes: await bytesOf(size) })));
+    const first = isOnHost || hasHardware ? 0 : await bytesOf(entered.disk);
     const body = await transfer.make(async (tell, signal): Promise<VmCreate | null> => {
       const driver_cd = windows && !hasHardware ? await chosenCd(drivers, entered.drivers, tell, signal) : null;
       if (sent.length) {
@@ -86,15 +95,15 @@
         }
         if (exported) {
           const known = networks.map((one) => one.name);
-          return { ...common, ...from, ...hardwareOf(exported, known, network, entered.keepsMacs), start_order: exported.start_order ?? entered.order };
+          return { ...common, ...from, ...hardwareOf(exported, known, network, entered.keepsMacs), start_order: exported.start_order ?? common.start_order };
         }
         // Only the first disk can be larger than its image.
-        const disks = converted.map(({ id, size_bytes }, number) => ({ size_bytes: number ? size_bytes : Math.max(size_bytes, bytesOfGib(entered.disk)), image: id }));
+        const disks = converted.map(({ id, size_bytes }, number) => ({ size_bytes: number ? size_bytes : Math.max(size_bytes, first), image: id }));
         return { ...common, ...from, nics, disks: [...disks, ...further, ...seeds.map(({ id, size_bytes }) => ({ size_bytes, image: id }))] };
       }
       const places = placesOfDisk(place, isOnHost);
       // An existing disk keeps its size, and the VM first runs on the host that has this disk.
-      const disks = [{ size_bytes: isOnHost ? 0 : bytesOfGib(entered.disk), places }, ...further.map((disk) => ({ ...disk, places: { storage: places.storage } }))];
+      const disks = [{ size_bytes: first, places }, ...further.map((disk) => ({ ...disk, places: { storage: places.storage } }))];
       return { ...common, nics, driver_cd, host: isOnHost ? null : entered.host || null, boot: await boot(tell, signal), disks };
     });
     if (!body) return;
@@ -195,8 +204,9 @@
             <label>Runs first on <select bind:value={entered.host}><option value="">a host that the pool chooses</option>{#each store.hosts as host (host.id)}<option value={host.name}>{host.name}</option>{/each}</select></label>
             {#if !isImage}<DiskPlaces bind:fields={entered.emptyDisk} />{/if}
           {/if}
-          <label>Start order <input type="number" min="0" required bind:value={entered.order} /><small>VMs with a lower number start earlier</small></label>
-          <label>Sizes of further disks in GiB <input pattern="[0-9.,MGTiB ]*" placeholder="10, 20" bind:value={entered.disks} /></label>
+          <label>Start order <input type="number" min="0" bind:value={entered.order} /><small>VMs with a lower number start earlier</small></label>
+          <label>Further disks <input type="number" min="0" max="15" bind:value={() => entered.further.length, (count) => (entered.further = Array.from({ length: Math.min(count, 15) }, (_, place) => entered.further[place] ?? entered.disk))} /></label>
+          {#each entered.further as _, place (place)}<label>Size of disk {place + 1} in GiB <SizeField bind:value={entered.further[place]!} /></label>{/each}
           <label>Controller of the disks <select bind:value={entered.bus}><option value="">the usual one</option>{#each Object.entries(DISK_BUSES) as [kind, name] (kind)}<option value={kind}>{name}</option>{/each}</select><small>Windows XP and Server 2003 need IDE</small></label>
           <label>Kind of adapters <select bind:value={entered.nic}><option value="">the usual one</option>{#each Object.entries(NIC_MODELS) as [kind, name] (kind)}<option value={kind}>{name}</option>{/each}</select><small>Windows XP needs Realtek</small></label>
           <label>Watchdog <select bind:value={entered.watchdog}><option value={false}>none</option><option value={true}>restarts a guest that hangs</option></select></label>

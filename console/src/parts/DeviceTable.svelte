@@ -6,6 +6,8 @@
   import { deletedKeptFor } from "../api/vms";
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
+  import { router } from "../router.svelte";
+  import { session } from "../session.svelte";
   import { capital, size, when } from "../words/amounts";
   import { presenceWords, removals, type Device } from "../words/hardware";
   import { quoted } from "../words/quoted";
@@ -51,13 +53,13 @@
 </script>
 
 <Scroll label="Disks and network adapters of {vm.name}">
-  <table>
+  <table class="facts">
     <tbody>
       {#each vm.disks as disk (disk.uuid)}
         <tr>
           <th scope="row">{capital(diskName(disk))}</th>
           <td>{size(disk.size_bytes)} <small>on {placesOf(disk)} {presenceWords(disk.presence)}</small></td>
-          <td>{#if !isOfFirmware(disk)}<Button {off} onclick={() => (removed = { device: "disk", number: disk.index })}>Remove</Button>{/if}</td>
+          <td>{#if !isOfFirmware(disk)}{#if !session.pool}<Button {off} onclick={() => router.choose({ do: "grow", disk: String(disk.index) })}>Make larger</Button>{/if} <Button {off} onclick={() => (removed = { device: "disk", number: disk.index })}>Remove</Button>{/if}</td>
         </tr>
       {/each}
       {#each vm.removed_disks as disk (disk.uuid)}
@@ -96,17 +98,3 @@
     close={() => (kept = null)}
   />
 {/if}
-
-<style>
-  th {
-    width: 210px;
-    white-space: normal;
-    overflow-wrap: anywhere;
-  }
-  td {
-    overflow-wrap: anywhere;
-  }
-  td:last-child {
-    text-align: right;
-  }
-</style>

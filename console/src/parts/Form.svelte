@@ -6,15 +6,16 @@
   import { cutOff } from "../rights";
   import Outcome from "./Outcome.svelte";
 
-  /** `proves`: one of the fields is the password, which must not be asked for once more. */
-  const { button, send, off = "", proves = false, children }: { button: string; send: () => Promise<unknown>; off?: string; proves?: boolean; children: Snippet } = $props();
+  /** `proves`: one of the fields is the password, which must not be asked for once more. `after` follows a success that leaves nothing to read. */
+  const { button, send, off = "", proves = false, after, children }: { after?: () => void; button: string; send: () => Promise<unknown>; off?: string; proves?: boolean; children: Snippet } = $props();
   const attempt = new Attempt();
   /** The fields stay as they are, so that nothing is lost that is being entered. */
   const hindered = $derived(off || cutOff());
 
-  function submit(event: SubmitEvent) {
+  async function submit(event: SubmitEvent) {
     event.preventDefault();
-    void attempt.make(() => (proves ? send() : act(send)));
+    await attempt.make(() => (proves ? send() : act(send)));
+    if (attempt.done?.notes.length === 0 && attempt.jobs.length === 0) after?.();
   }
 </script>
 

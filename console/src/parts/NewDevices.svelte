@@ -7,14 +7,14 @@
   import type { Vm } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { lacks } from "../rights";
-  import { bytesOfGib } from "../words/amounts";
+  import { bytesOf } from "../api/sizes";
   import type { Device } from "../words/hardware";
   import { busOf } from "../words/vm";
   import DiskPlaces from "./DiskPlaces.svelte";
   import Form from "./Form.svelte";
   import SizeField from "./SizeField.svelte";
 
-  const { vm }: { vm: Vm } = $props();
+  const { vm, kind }: { vm: Vm; kind: Device } = $props();
   const networks = $derived(connection.store.pool?.networks ?? []);
   const off = $derived(lacks("administrator"));
 
@@ -29,7 +29,7 @@
 
   async function addDisk() {
     // An existing disk keeps its size.
-    const size_bytes = hasData ? 0 : bytesOfGib(size);
+    const size_bytes = hasData ? 0 : await bytesOf(size);
     const done = await ask(api().POST("/v1/vms/{vm}/disks", { ...pathOf(vm), body: { size_bytes, places: placesOfDisk(disk, hasData), at_next_start: at("disk") } }));
     // No other disk can use the same files and devices.
     disk = { ...NEW_DISK, storage: disk.storage };
@@ -44,13 +44,16 @@
   {/if}
 {/snippet}
 
-<Form button="Add a disk" send={addDisk} off={off || unconfirmed(disk)}>
-  <label>The disk <select bind:value={hasData} onchange={() => (disk.typed = "")}><option value={false}>is new and empty</option><option value={true}>has data already</option></select></label>
-  {#if !hasData}<label>Size in GiB <SizeField bind:value={size} /><small>Takes room only as it fills</small></label>{/if}
-  <DiskPlaces bind:fields={disk} {hasData} />
-  {@render moment("disk")}
-</Form>
-<Form button="Add a network adapter" send={addNic} off={off || (network ? "" : "The pool has no network.")}>
-  <label>Network <select bind:value={() => network, (name) => (chosen = name)}>{#each networks as one (one.uuid)}<option>{one.name}</option>{/each}</select></label>
-  {@render moment("nic")}
-</Form>
+{#if kind === "disk"}
+  <Form button="Add the disk" send={addDisk} off={off || unconfirmed(disk)}>
+    <label>The disk <select bind:value={hasData} onchange={() => (disk.typed = "")}><option value={false}>is new and empty</option><option value={true}>has data already</option></select></label>
+    {#if !hasData}<label>Size in GiB <SizeField bind:value={size} /><small>Takes room only as it fills</small></label>{/if}
+    <DiskPlaces bind:fields={disk} {hasData} />
+    {@render moment("disk")}
+  </Form>
+{:else}
+  <Form button="Add the adapter" send={addNic} off={off || (network ? "" : "The pool has no network.")}>
+    <label>Network <select bind:value={() => network, (name) => (chosen = name)}>{#each networks as one (one.uuid)}<option>{one.name}</option>{/each}</select></label>
+    {@render moment("nic")}
+  </Form>
+{/if}

@@ -5,13 +5,13 @@
   import { isName, NAME_RULE, pathOf } from "../api/names";
   import type { Vm } from "../api/types";
   import { lacks } from "../rights";
-  import { go } from "../router.svelte";
-  import { bytesOfGib } from "../words/amounts";
+  import { router, to } from "../router.svelte";
+  import { bytesOf } from "../api/sizes";
   import { labelsOf } from "../words/vm";
   import Form from "./Form.svelte";
   import SizeField from "./SizeField.svelte";
 
-  const { vm }: { vm: Vm } = $props();
+  const { vm, after }: { vm: Vm; after: () => void } = $props();
 
   /** As the fields show it until the person changes them. */
   let known = untrack(() => {
@@ -22,11 +22,12 @@
   let vcpus = $state(known.vcpus);
   let memory = $state<number | string>(known.memory_mib / 1024);
   let order = $state(known.start_order);
+  const present = known.memory_mib * 1024 ** 2;
   let labels = $state(known.labels);
   const off = $derived(lacks("administrator") || (name === vm.name || isName(name) ? "" : NAME_RULE));
 
   async function change() {
-    const wanted = { name, vcpus, memory_mib: bytesOfGib(memory) / 1024 ** 2, start_order: order, labels };
+    const wanted = { name, vcpus, memory_mib: (await bytesOf(memory, present)) / 1024 ** 2, start_order: order, labels };
     // What somebody else has changed meanwhile stays, unless this person has changed the same.
     const body = {
       name: wanted.name === known.name ? null : wanted.name,
@@ -36,17 +37,17 @@
       labels: wanted.labels === known.labels ? null : wanted.labels.split(/[\s,]+/).filter(Boolean),
     };
     // The old name will not lead to this page any more.
-    if (body.name) go("vms", vm.uuid, "hardware");
+    if (body.name) location.hash = to("vms", vm.uuid, "hardware") + router.search;
     const done = await ask(api().PUT("/v1/vms/{vm}", { ...pathOf(vm), body }));
     known = wanted;
     return done;
   }
 </script>
 
-<Form button="Change the VM" send={change} {off}>
+<Form button="Change the VM" send={change} {after} {off}>
   <label>Name <input required autocomplete="off" bind:value={name} /></label>
   <label>Labels <input autocomplete="off" placeholder="shop web" bind:value={labels} /><small>People can have a role for all VMs with a label</small></label>
   <label>Processors <input type="number" min="1" max="255" required bind:value={vcpus} /><small>From its next start on</small></label>
-  <label>Memory in GiB <SizeField bind:value={memory} /><small>From its next start on</small></label>
+  <label>Memory in GiB <SizeField {present} bind:value={memory} /><small>From its next start on</small></label>
   <label>Start order <input type="number" min="0" required bind:value={order} /><small>VMs with a lower number start earlier</small></label>
 </Form>

@@ -1,10 +1,27 @@
-<!-- A field for a size. A plain number counts GiB, and units work as on the command line. -->
+<!-- A field for a size, which repeats how the host reads it. -->
 <script lang="ts">
-  import { bytesOfGib } from "../words/amounts";
+  import { Reading } from "../api/reading.svelte";
+  import { bytesOf } from "../api/sizes";
+  import { size } from "../words/amounts";
 
-  let { value = $bindable() }: { value: number | string } = $props();
-  let field = $state<HTMLInputElement>();
-  $effect(() => field?.setCustomValidity(bytesOfGib(value) > 0 ? "" : "Enter a size such as 20, 512M or 1.5T."));
+  let { value = $bindable(), present = 0 }: { value: number | string; present?: number } = $props();
+  const reading = new Reading(
+    () => (value === "" ? null : ([value, present] as const)),
+    (typed) => bytesOf(...typed),
+  );
 </script>
 
-<input required autocomplete="off" bind:this={field} bind:value />
+<input required autocomplete="off" maxlength="40" aria-invalid={reading.fault !== ""} bind:value />
+<small aria-live="polite" class:wrong={reading.fault}>
+  {reading.fault || (reading.isFresh && reading.value ? `= ${size(reading.value)}` : "")}
+</small>
+
+<style>
+  small {
+    min-height: 1lh;
+    color: var(--text);
+  }
+  .wrong {
+    color: var(--bad);
+  }
+</style>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { bytesOfGib, clock, count, list, sentence, size, span, tick, when } from "./amounts";
+import { clock, count, list, sentence, size, span, tick, when } from "./amounts";
 
 test("amounts have at most three digits and the unit that people expect", () => {
   expect([0, 999, 1000, 60 * 1024 ** 3, 1023 * 1024 ** 2].map(size)).toEqual(["0 bytes", "999 bytes", "0.977 KiB", "60 GiB", "0.999 GiB"]);
@@ -25,10 +25,4 @@ test("the clock has 24 hours, and two digits in each part", () => {
 
 test("a name at the beginning of a sentence keeps its spelling", () => {
   expect(["h1 is down", "till: it is off", "tills are off"].map((text) => sentence(text, ["h1", "till"]))).toEqual(["h1 is down.", "till: it is off.", "Tills are off."]);
-});
-
-test("a size is read as people type it", () => {
-  const typed = [4, "4", "4G", " 4 GiB ", "4gb", "4096M", "0,5T", ".5"];
-  expect(typed.map((text) => bytesOfGib(text) / 1024 ** 3)).toEqual([4, 4, 4, 4, 4, 4, 512, 0.5]);
-  expect(["", "-1", "four", "4 X", "1,024M"].map(bytesOfGib)).toEqual(Array(5).fill(NaN));
 });

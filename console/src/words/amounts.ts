@@ -13,16 +13,6 @@ export function size(bytes: number): string {
   return `${unit === 0 || value >= 100 ? Math.round(value) : Number(value.toPrecision(3))} ${SIZES[unit]}`;
 }
 
-const MIB = 1024 ** 2;
-
-/** A size as a person has typed it, in bytes that make whole MiB. A plain number counts GiB. `NaN`: it is no size. */
-export function bytesOfGib(typed: number | string): number {
-  const [, number, unit = "g"] = /^\s*(\d+(?:[.,]\d+)?|\.\d+)\s*(?:([mgt])(?:i?b)?)?\s*$/i.exec(String(typed)) ?? [];
-  // 1,000 can mean one or a thousand.
-  if (!number || /,\d{3}$/.test(number)) return NaN;
-  return Math.round(Number(number.replace(",", ".")) * 1024 ** "mgt".indexOf(unit.toLowerCase())) * MIB;
-}
-
 /** `45 s`, `4 min`, `5 h`, `41 days` */
 export function span(seconds: number): string {
   const whole = Math.max(0, Math.round(seconds));
