@@ -13,7 +13,7 @@ const { dialog, click, refused } = actsOn(page);
 await accept(page, address, secret);
 
 console.log("a new target shows its key, and only that key confirms it");
-await page.goto(`${address}/#/backups`);
+await page.goto(`${address}/#/backups/targets`);
 await page.getByText("Add a target", { exact: true }).click();
 await page.getByLabel("Name of the target").fill("nas");
 await page.getByLabel(/^Location/).fill(folder);

@@ -22,7 +22,7 @@ await page.getByRole("row", { name: /bare/ }).getByText("No backup").waitFor();
 assert.deepEqual(await findingsInState(page, "VM without a backup"), []);
 
 console.log("the plan comes first");
-await page.goto(`${address}/#/backups`);
+await page.goto(`${address}/#/backups/drills`);
 await button("Plan a drill").click();
 await page.getByText("Restore of tiny:").waitFor(within(30));
 assert.deepEqual(await findingsInState(page, "plan of a drill"), []);

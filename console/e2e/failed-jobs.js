@@ -40,9 +40,10 @@ await row(/^till/).nth(1).waitFor();
 const older = row(/^till/).last();
 await inDialog("Delete", "Delete it", { place: older, typed: await older.getByText(/^[0-9a-f]{8}$/).innerText() });
 
-await go("backups");
+await go("backups/targets");
 await inDialog("Check", "Check the backups");
 await inDialog("Restore all", "Restore the VMs");
+await go("backups/drills");
 await inDialog("Plan a drill", "Begin the drill");
 
 await go("vms/till/hardware");

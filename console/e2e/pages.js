@@ -11,7 +11,7 @@ export function pages(vm) {
   const ofVm = ["", "protect", "console", "events", "snapshots", "hardware"].map((tab) => [`vm${tab && `-${tab}`}`, `#/vms/${encodeURIComponent(vm)}/${tab}`]);
   const dialogs = Object.entries(DIALOGS).map(([name, place]) => [`vm-dialog-${name}`, `#/vms/${encodeURIComponent(vm)}${place}`]);
   return Object.fromEntries([
-    ...Object.entries({ overview: "#/", vms: "#/vms", create: "#/new", hosts: "#/hosts", backups: "#/backups", events: "#/events", jobs: "#/jobs", pools: "#/pools", account: "#/account" }),
+    ...Object.entries({ overview: "#/", vms: "#/vms", create: "#/new", hosts: "#/hosts", backups: "#/backups", targets: "#/backups/targets", schedules: "#/backups/schedules", drills: "#/backups/drills", events: "#/events", jobs: "#/jobs", pools: "#/pools", account: "#/account" }),
     ...SETTINGS.map((name) => [`settings-${name}`, `#/settings/${name}`]),
     ...(vm ? [...ofVm, ...dialogs] : []),
   ]);

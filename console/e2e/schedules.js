@@ -8,7 +8,7 @@ import { done, ev, lab, within } from "./lab.js";
 const [address, secret] = process.argv.slice(2);
 const { browser, page } = await open(address);
 await accept(page, address, secret);
-await page.goto(`${address}/#/backups`);
+await page.goto(`${address}/#/backups/schedules`);
 const dialog = page.getByRole("dialog");
 const row = page.getByRole("row", { name: /^regular / });
 const choose = (name, label) => dialog.getByRole("combobox", { name }).selectOption({ label });

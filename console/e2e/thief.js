@@ -9,7 +9,7 @@ const [address, secret] = process.argv.slice(2);
 const { browser, page } = await open(address);
 const { dialog, click } = actsOn(page);
 await accept(page, address, secret);
-await page.goto(`${address}/#/backups`);
+await page.goto(`${address}/#/backups/targets`);
 await page.getByText("without a fresh password", { exact: true }).waitFor();
 const found = await findingsInState(page, "the changes of a token");
 

@@ -26,3 +26,10 @@ export const SETTINGS = {
   trail: "Who did what",
   support: "Support",
 } as const;
+
+export const BACKUP_TABS = [
+  ["", "All backups"],
+  ["targets", "Targets"],
+  ["schedules", "Schedules"],
+  ["drills", "Drills"],
+] as const;

@@ -12,7 +12,9 @@
   import Protect from "../parts/Protect.svelte";
   import Protection from "../parts/Protection.svelte";
   import Snapshots from "../parts/Snapshots.svelte";
+  import Tabs from "../parts/Tabs.svelte";
   import Vessels from "../parts/Vessels.svelte";
+  import VmNote from "../parts/VmNote.svelte";
   import { to } from "../router.svelte";
   import { backedUp } from "../words/backups";
   import { lasting, mark, power, weakness } from "../words/vm";
@@ -47,11 +49,7 @@
       {#if vm.last_backup}{backedUp(vm.last_backup, store.time)}.{/if}
     </p>
   </header>
-  <nav aria-label="About {vm.name}">
-    {#each TABS as [path, title] (path)}
-      <a href={to("vms", vm.name, ...(path ? [path] : []))} aria-current={tab === path ? "page" : undefined}>{title}</a>
-    {/each}
-  </nav>
+  <Tabs label="About {vm.name}" page={["vms", vm.name]} tabs={TABS} {tab} />
   <div class="stack">
     {#if tab === "console"}
       <Console {vm} />
@@ -67,6 +65,7 @@
       {#key vm.uuid}<Protect {vm} />{/key}
     {:else}
       {#if hasAlerts}<section class="panel"><h2>Needs you</h2><Alerts vm={vm.name} /></section>{/if}
+      {#key vm.uuid}<VmNote {vm} />{/key}
       <Protection {vm} />
       <!-- A pool master of an earlier version does not send it. -->
       {#if vm.inside?.addresses.length || vm.inside?.system}<Inside inside={vm.inside} />{/if}
@@ -103,23 +102,5 @@
   }
   .down {
     color: var(--bad);
-  }
-  nav {
-    display: flex;
-    flex-wrap: wrap;
-    gap: 0 clamp(14px, 4vw, 22px);
-    margin: 16px 0;
-    border-bottom: 1px solid var(--border);
-  }
-  nav a {
-    padding: 8px 0 9px;
-    color: var(--text-2);
-    text-decoration: none;
-    border-bottom: 2px solid transparent;
-  }
-  nav a[aria-current] {
-    color: var(--text);
-    font-weight: 620;
-    border-color: var(--text);
   }
 </style>

@@ -2,9 +2,10 @@
 <script lang="ts">
   import { api, ask } from "../api/client";
   import { pathOf } from "../api/names";
-  import type { Backup, Done, Vm } from "../api/types";
+  import type { Backup, BackupTarget, Done, Vm } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { hindrance, lacks } from "../rights";
+  import { to } from "../router.svelte";
   import { session } from "../session.svelte";
   import { backupsVersion } from "../words/backups";
   import { size, when } from "../words/amounts";
@@ -14,24 +15,27 @@
   import Dialog from "./Dialog.svelte";
   import Form from "./Form.svelte";
   import List from "./List.svelte";
+  import NoteForm from "./NoteForm.svelte";
 
-  const { vm, changes = 0 }: { vm?: Vm; changes?: number } = $props();
+  const { vm }: { vm?: Vm } = $props();
   const store = connection.store;
   /** A pool lists up to 10,000 backups. */
   const SHOWN_AT_ONCE = 50;
-  type What = "new" | "over" | "files" | "delete";
+  type What = "new" | "over" | "files" | "note" | "keep" | "delete";
 
   let shown = $state(SHOWN_AT_ONCE);
-  let undeleted = $state(0);
+  let changes = $state(0);
   let total = $state(0);
-  let unlisted = $state.raw<string[]>([]);
+  /** `null`: they are unknown. */
+  let targets = $state.raw<BackupTarget[] | null>(null);
+  const unlisted = $derived((targets ?? []).filter((target) => target.is_list_unknown).map((target) => target.name));
   let target = $state("");
   let noFreeze = $state(false);
   let typed = $state("");
   let isBegun = $state(false);
   let chosen = $state.raw<{ what: What; backup: Backup } | null>(null);
   const off = $derived(hindrance("administrator"));
-  const version = $derived(changes + undeleted + shown + backupsVersion(store.jobs));
+  const version = $derived(changes + shown + backupsVersion(store.jobs));
 
   const path = ({ id }: Backup) => ({ params: { path: { id } } });
   const short = ({ id }: Backup) => id.slice(0, 8);
@@ -41,8 +45,10 @@
     const all = (await ask(api().GET("/v1/backups"))).filter((backup) => !vm || backup.vm_uuid === vm.uuid);
     total = all.length;
     // The operator of a single VM may not see the targets.
-    const targets = lacks("viewer") ? [] : await ask(api().GET("/v1/backup-targets"));
-    unlisted = targets.filter((target) => target.is_list_unknown).map((target) => target.name);
+    targets = lacks("viewer") ? null : await ask(api().GET("/v1/backup-targets"));
+    const present = targets?.filter((one) => !one.is_away).map((one) => one.name);
+    const last = all.at(-1)?.target ?? "";
+    target ||= !present || present.includes(last) ? last : (present[0] ?? "");
     return all.reverse().slice(0, shown);
   }
   function notOver(backup: Backup): string {
@@ -66,6 +72,22 @@
   }
   const newVm = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/restore", { ...path(backup), body: { name: typed } })));
   const extract = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/files", { ...path(backup), body: { paths: [typed.trim()] } })));
+  async function note(backup: Backup, text: string): Promise<void> {
+    await ask(api().PUT("/v1/backups/{id}/note", { ...path(backup), body: { text } }));
+    changes += 1;
+  }
+  const keep = (backup: Backup) => ({
+    name: "Keep it",
+    text: "The pool deletes it only after somebody has released it. Rules on the target’s own server still apply.",
+    command: `ev backup-set ${short(backup)} --keep`,
+    act: () => ask(api().PUT("/v1/backups/{id}/keep", path(backup))),
+  });
+  const release = (backup: Backup) => ({
+    name: "Release it",
+    text: backup.schedule ? `The schedule ${backup.schedule} deletes it if no rule keeps it.` : "A person can then delete it.",
+    command: `ev backup-set ${short(backup)} --keep off`,
+    act: () => ask(api().DELETE("/v1/backups/{id}/keep", path(backup))),
+  });
   const over = (backup: Backup) => ({
     name: "Restore the disks",
     text: `The disks of ${backup.vm} get the content of the backup. First, Evenkeel takes a snapshot of their present state.`,
@@ -89,6 +111,30 @@
   });
 </script>
 
+{#if targets?.length === 0}
+  <p>Backups need a place outside of the pool. <Button first href={to("backups", "targets")}>Add a target</Button></p>
+{:else if vm && !session.onlyLooks}
+  <Form
+    button="Back up now"
+    send={() => ask(api().POST("/v1/vms/{vm}/backups", { ...pathOf(vm), body: { target: target || null, no_freeze: noFreeze } }))}
+    off={lacks("operator", vm)}
+  >
+    <label>
+      Target
+      {#if targets}
+        <select required bind:value={target}>{#each targets as one (one.name)}<option>{one.name}</option>{/each}</select>
+      {:else}
+        <input maxlength="63" bind:value={target} />
+      {/if}
+      <small>{vm.name} keeps running</small>
+    </label>
+    <label>
+      File systems of the guest <select bind:value={noFreeze}>
+        <option value={false}>Freeze them</option><option value={true}>Do not freeze them</option>
+      </select>
+    </label>
+  </Form>
+{/if}
 <List
   label={vm ? `Backups of ${vm.name}` : "Backups of all VMs"}
   {version}
@@ -98,40 +144,28 @@
 >
   {#snippet row(backup: Backup)}
     <tr>
-      <th scope="row">{backup.vm}</th>
+      <th scope="row">{backup.vm}{#if backup.note}<p class="note" dir="auto">{backup.note}</p>{/if}</th>
       <td>
         {when(backup.taken, store.time)}<small>{short(backup)}</small>{#if backup.damaged}<b>Damaged: {backup.damaged}</b>{/if}
       </td>
       <td>
-        {backup.target}{#if backup.schedule}<small>schedule {backup.schedule}</small>{/if}
+        {backup.target}{#if backup.schedule}<small>schedule {backup.schedule}</small>{/if}{#if backup.is_kept}<small><b>Kept from retention</b></small>{/if}
       </td>
       <td>{backup.sent_bytes == null ? "" : size(backup.sent_bytes)}</td>
       <td>
         <Button {off} onclick={() => choose("new", backup)}>New VM</Button>
         <Button off={off || notOver(backup)} onclick={() => choose("over", backup)}>Go back</Button>
         <Button {off} onclick={() => choose("files", backup)}>Files</Button>
-        <Button danger {off} onclick={() => choose("delete", backup)}>Delete</Button>
+        <Button {off} onclick={() => choose("note", backup)}>Note</Button>
+        <Button {off} onclick={() => choose("keep", backup)}>{backup.is_kept ? "Release" : "Keep"}</Button>
+        <Button danger off={off || (backup.is_kept ? "Release it first." : "")} onclick={() => choose("delete", backup)}>Delete</Button>
       </td>
     </tr>
   {/snippet}
 </List>
 {#if unlisted.length > 0}<p role="status">The backups in {unlisted.join(", ")} are unknown until a job has listed them.</p>{/if}
 {#if total > shown}<p><button class="button" onclick={() => (shown += SHOWN_AT_ONCE)}>Show older backups</button></p>{/if}
-{#if vm && !session.onlyLooks}
-  <Form
-    button="Back up now"
-    send={() => ask(api().POST("/v1/vms/{vm}/backups", { ...pathOf(vm), body: { target: target || null, no_freeze: noFreeze } }))}
-    off={lacks("operator", vm)}
-  >
-    <label>Target <input maxlength="63" bind:value={target} /><small>Only if the pool has several. {vm.name} keeps running</small></label>
-    <label>
-      File systems of the guest <select bind:value={noFreeze}>
-        <option value={false}>Freeze them</option><option value={true}>Do not freeze them</option>
-      </select>
-    </label>
-  </Form>
-{/if}
-<DeletedBackups {vm} {version} changed={() => (undeleted += 1)} />
+<DeletedBackups {vm} {version} changed={() => (changes += 1)} />
 {#if chosen}
   {@const { what, backup } = chosen}
   {#if what === "over"}
@@ -140,6 +174,10 @@
       choices={hasLostDisk(backup) ? [over(backup), overLost(backup)] : [over(backup)]}
       {close}
     />
+  {:else if what === "note"}
+    <NoteForm of="the backup {short(backup)}" old={backup.note} save={(text) => note(backup, text)} {close} />
+  {:else if what === "keep"}
+    <Ask title="The backup {short(backup)}" choices={[backup.is_kept ? release(backup) : keep(backup)]} {close} after={() => (changes += 1)} />
   {:else if what === "delete"}
     <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
   {:else}

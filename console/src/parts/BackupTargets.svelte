@@ -16,7 +16,7 @@
   import RemovedTargets from "./RemovedTargets.svelte";
   import Secret from "./Secret.svelte";
 
-  let { changes = $bindable() }: { changes: number } = $props();
+  let { keys = $bindable() }: { keys: { name: string; key: string }[] } = $props();
   const store = connection.store;
   const empty = (target?: BackupTarget) => ({
     location: target?.location ?? "",
@@ -36,7 +36,7 @@
   let name = $state("");
   let fresh = $state(empty());
   let edited = $state(empty());
-  let keys = $state.raw<{ name: string; key: string }[]>([]);
+  let changes = $state(0);
   let chosen = $state.raw<{ what: What; target: BackupTarget } | null>(null);
   const off = $derived(hindrance("administrator"));
   const version = $derived(changes + backupsVersion(store.jobs));

@@ -27,10 +27,11 @@
   const load = async () => (drills = (await ask(api().GET("/v1/drills"))).toReversed());
 </script>
 
-<h2>Drills</h2>
 <p>A drill tests takeovers, backups, receivers, private links and the quorum server.</p>
 <p>
-  <Button off={hindrance("administrator") || (running ? "A drill is under way." : "")} onclick={() => (isPlanning = true)}>Plan a drill</Button>
+  <Button off={hindrance("administrator") || (running ? "A drill is under way." : "")} onclick={() => (isPlanning = true)}>
+    Plan a drill
+  </Button>
 </p>
 {#if unlisted}<JobHere number={unlisted.number} />{/if}
 <List label="Drills" version={ended} {load} headings={["Drill", "Ended", "Result", ""]} empty="There was no drill yet.">
@@ -48,12 +49,3 @@
 {:else if reported}
   {#key reported.number}<DrillReport drill={reported} close={() => router.choose({ report: "" })} />{/key}
 {/if}
-
-<style>
-  h2 {
-    margin-top: 32px;
-  }
-  p {
-    margin: 8px 0;
-  }
-</style>

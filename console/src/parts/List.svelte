@@ -9,6 +9,8 @@
   const { label, load, version = 0, headings, empty, row }: { label: string; load: () => Promise<T[]>; version?: number; headings: string[]; empty: string; row: Snippet<[T]> } = $props();
   let items = $state.raw<T[] | null>(null);
   const attempt = new Attempt();
+  /** On a phone, each cell has its heading before it. */
+  const names = $derived(headings.map((heading, place) => `--heading-${place + 1}: ${JSON.stringify(heading && `${heading}: `)}`).join(";"));
 
   $effect(() => {
     void version;
@@ -19,7 +21,7 @@
 {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
 {#if items}
   <Scroll label={label}>
-    <table class:acts={headings.at(-1) === ""}>
+    <table style={names} class:acts={headings.at(-1) === ""}>
       <thead><tr>{#each headings as heading, place (place)}<th>{#if heading}{heading}{:else}<span class="unseen">Actions</span>{/if}</th>{/each}</tr></thead>
       <tbody>
         {#each items as item, place (place)}{@render row(item)}{:else}<tr><td class="empty" colspan={headings.length}>{empty}</td></tr>{/each}
@@ -36,6 +38,7 @@
     max-width: 28ch;
   }
   .acts :global(td:last-child:not(.empty)) {
+    max-width: none;
     text-align: right;
   }
   /* Buttons can wrap. */
@@ -47,8 +50,42 @@
     font-size: inherit;
     font-weight: 620;
   }
-  /* On a phone, it moves sideways in its panel. */
-  table:not(:has(.empty)) {
-    min-width: 640px;
+  @media (max-width: 760px) {
+    thead {
+      display: none;
+    }
+    tbody :global(tr) {
+      display: block;
+      padding: 9px 12px;
+      border-top: 1px solid var(--hair);
+    }
+    table tbody :global(tr > :is(th, td):not(.empty)) {
+      display: block;
+      max-width: none;
+      padding: 2px 0;
+      border: 0;
+      text-align: left !important;
+      white-space: normal;
+      overflow-wrap: anywhere;
+    }
+    tbody :global(td:not(:empty))::before {
+      content: var(--heading, "");
+      color: var(--text-3);
+    }
+    tbody :global(td:nth-child(2)) {
+      --heading: var(--heading-2);
+    }
+    tbody :global(td:nth-child(3)) {
+      --heading: var(--heading-3);
+    }
+    tbody :global(td:nth-child(4)) {
+      --heading: var(--heading-4);
+    }
+    tbody :global(td:nth-child(5)) {
+      --heading: var(--heading-5);
+    }
+    tbody :global(td:nth-child(6)) {
+      --heading: var(--heading-6);
+    }
   }
 </style>

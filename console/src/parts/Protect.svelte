@@ -12,6 +12,7 @@
   import { hindrance, lacks } from "../rights";
   import { go, to } from "../router.svelte";
   import { session } from "../session.svelte";
+  import { count } from "../words/amounts";
   import { LEVELS } from "../words/levels";
   import { quoted } from "../words/quoted";
   import Ask from "./Ask.svelte";
@@ -83,7 +84,8 @@
         {:else if one.level === 0}<p><Mark kind="off" /> Always possible</p>
         {:else if answer}<p><Mark kind={answer.candidate ? "good" : "bad"} /> <b>{answer.candidate ? "Possible" : "Not possible"}</b></p>
         {:else if attempt.isBusy}<p>is being checked …</p>{/if}
-        <ul>{#each answer?.reasons ?? [] as reason (reason)}<li><small>{reason}</small></li>{/each}</ul>
+        <ul>{#each answer?.candidate ? [] : (answer?.reasons ?? []) as reason (reason)}<li><small>{reason}</small></li>{/each}</ul>
+        {#if answer?.candidate && answer.reasons.length}<small>Choose it to read {count(answer.reasons.length, "remark")} below</small>{/if}
       </div>
     </label>
   {/each}
@@ -105,6 +107,9 @@
   {#if attempt.problem || checked?.some((one) => !one.candidate)}<button class="button" disabled={attempt.isBusy} onclick={check}>Check again</button>{/if}
   <a class="button" href={to("vms", vm.name)}>Cancel</a>
 </p>
+{#if of(chosen)?.candidate && of(chosen)?.reasons.length}
+  <section class="panel"><h2>About Level {chosen}</h2>{#each of(chosen)?.reasons ?? [] as reason (reason)}<p class="quiet">{reason}</p>{/each}</section>
+{/if}
 {#if asks}<Ask title="{choice.name}?" choices={[choice]} mustType={overwritten ? target.trim() : ""} close={() => (asks = false)} after={() => go("vms", vm.name)} />{/if}
 
 <style>

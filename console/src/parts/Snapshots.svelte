@@ -16,20 +16,21 @@
   import Export from "./Export.svelte";
   import Form from "./Form.svelte";
   import List from "./List.svelte";
+  import NoteForm from "./NoteForm.svelte";
 
   const { vm }: { vm: Vm } = $props();
-  type What = "revert" | "clone" | "export" | "delete";
+  type What = "revert" | "clone" | "export" | "note" | "delete";
   const store = connection.store;
 
   let name = $state("");
   let newVm = $state("");
   /** The answer to the request for a new VM. */
   let made = $state.raw<Done | null>(null);
-  let deleted = $state(0);
+  let changes = $state(0);
   let chosen = $state.raw<{ what: What; snapshot: Snapshot } | null>(null);
   const off = $derived(hindrance("administrator"));
   /** The list is asked for again when a job about this VM begins or ends. */
-  const version = $derived(deleted + store.jobs.filter((job) => job.vm === vm.uuid).reduce((sum, job) => sum + (job.state === "under-way" ? 1 : 2), 0));
+  const version = $derived(changes + store.jobs.filter((job) => job.vm === vm.uuid).reduce((sum, job) => sum + (job.state === "under-way" ? 1 : 2), 0));
 
   /** The UUID stays the same when other fields of the VM change. So the page does not load the list again at each of these changes. */
   const uuid = $derived(vm.uuid);
@@ -45,6 +46,10 @@
     made = await ask(api().POST("/v1/snapshots/{id}/clone", { ...path(snapshot), body: { name: newVm } }));
     return made;
   }
+  async function note(snapshot: Snapshot, text: string) {
+    await ask(api().PUT("/v1/snapshots/{id}/note", { ...path(snapshot), body: { text } }));
+    changes += 1;
+  }
   const revert = (snapshot: Snapshot) => ({
     name: "Go back to it",
     text: `The disks of ${vm.name} get the content that they had then. First, Evenkeel takes a snapshot of their present state, so that you can return to that as well.`,
@@ -59,7 +64,7 @@
     danger: true,
     act: async () => {
       const done = await ask(api().DELETE("/v1/snapshots/{id}", path(snapshot)));
-      deleted += 1;
+      changes += 1;
       return done;
     },
   });
@@ -78,7 +83,7 @@
 >
   {#snippet row(snapshot: Snapshot)}
     <tr>
-      <th scope="row">{snapshot.name}</th>
+      <th scope="row">{snapshot.name}{#if snapshot.note}<p class="note" dir="auto">{snapshot.note}</p>{/if}</th>
       <td>
         {when(snapshot.taken, store.time)}
         <small>{snapshot.not_quiesced ? `as after a power failure: ${snapshot.not_quiesced}` : "the guest’s file systems were at rest"}</small>
@@ -89,6 +94,7 @@
         <Button off={off || noRevert(snapshot, vm)} onclick={() => choose("revert", snapshot)}>Go back</Button>
         <Button off={off || noClone(snapshot)} onclick={() => choose("clone", snapshot)}>New VM</Button>
         <Button off={off || noClone(snapshot)} onclick={() => choose("export", snapshot)}>Export</Button>
+        <Button {off} onclick={() => choose("note", snapshot)}>Note</Button>
         <Button danger {off} onclick={() => choose("delete", snapshot)}>Delete</Button>
       </td>
     </tr>
@@ -107,6 +113,8 @@
         <label>Name of the new VM <input required maxlength="63" bind:value={newVm} /></label>
       </Form>
     </Dialog>
+  {:else if what === "note"}
+    <NoteForm of={snapshot.name} old={snapshot.note} save={(text) => note(snapshot, text)} close={() => (chosen = null)} />
   {:else if what === "export"}
     <Export {snapshot} close={() => (chosen = null)} />
   {:else}

@@ -2,6 +2,7 @@
 <script lang="ts">
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
+  import { count, when } from "../words/amounts";
   import Button from "./Button.svelte";
   import JobHere from "./JobHere.svelte";
   import Mark from "./Mark.svelte";
@@ -26,11 +27,22 @@
   <section>
     <Scroll label="Versions of the members">
       <table>
-        <thead><tr><th>Member</th><th>Evenkeel</th><th>QEMU</th><th>Linux</th><th>Runs old code</th></tr></thead>
+        <thead><tr><th>Member</th><th>Updates</th><th>Evenkeel</th><th>QEMU</th><th>Linux</th><th>Runs old code</th></tr></thead>
         <tbody>
           {#each versions as one (one.member)}
             <tr>
               <th scope="row">{one.member}</th>
+              <td>
+                {#if one.updates?.count}
+                  <Mark kind="part" size={14} /> {one.updates.is_incomplete ? "at least " : ""}{count(one.updates.count, "package")}
+                {:else}
+                  {one.updates && !one.updates.is_incomplete ? "none" : "unknown"}
+                {/if}
+                {#if one.updates}<small>
+                    {one.updates.is_incomplete ? "apt lacked lists" : "looked"}
+                    {when(one.updates.looked, store.time)}
+                  </small>{/if}
+              </td>
               <td>{one.evenkeel ?? "–"}</td>
               <td>{one.qemu ?? "–"}</td>
               <td>{one.linux ?? "–"}</td>

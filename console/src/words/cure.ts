@@ -47,7 +47,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "backup-target-local":
     case "backup-target-low":
     case "backup-key-pending":
-      return { name: "Look at the backups", address: pageOf("backups") };
+      return { name: "Look at the targets", address: pageOf("backups", "targets") };
     case "storage-low": {
       // The VM whose snapshot takes the most space there.
       const [largest] = Array.isArray(details.snapshots) ? (details.snapshots as { vm: string }[]) : [];
@@ -56,7 +56,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "schedule-failed":
     case "schedule-late":
     case "schedule-idle":
-      return { name: "Look at the schedules", address: pageOf("backups") };
+      return { name: "Look at the schedules", address: pageOf("backups", "schedules") };
     case "no-pool-master":
       return { name: "See who is silent", address: pageOf("hosts") };
     case "pool-forked":
@@ -81,7 +81,7 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
       if (details.secret === "receiver" || details.secret === "snmp-reader") return { name: "Change the secret", address: pageOf("settings", "notifications") };
       return { name: "Look at the backups", address: pageOf("backups") };
     case "drill-failed":
-      return { name: "Look at the drills", address: pageOf("backups") };
+      return { name: "Look at the drills", address: pageOf("backups", "drills") };
     case "receiver-away":
       return { name: "Change the receiver", address: pageOf("settings", "notifications") };
     case "uplink-down":

@@ -24,5 +24,5 @@ test("a job links only to results that exist", () => {
   expect(links({ kind: "backup", state: "failed" })).toEqual([]);
   expect(links({ kind: "revert-to-snapshot", vm: "2" })).toEqual(["#/vms/copy?do=start"]);
   expect(links({ kind: "revert-to-snapshot" })).toEqual([]);
-  expect(links({ kind: "drill", state: "failed", result: { has_report: true } })).toEqual(["#/backups?report=9"]);
+  expect(links({ kind: "drill", state: "failed", result: { has_report: true } })).toEqual(["#/backups/drills?report=9"]);
 });

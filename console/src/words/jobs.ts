@@ -23,7 +23,8 @@ export interface Link {
 /** The pages that have the result of a job, or the next step. */
 export function resultLinks(job: Job, vms: readonly Vm[]): Link[] {
   // A drill that has failed has a report too.
-  if (job.result?.has_report) return [{ name: "Open the report", address: choosing(pageOf("backups"), { report: String(job.number) }) }];
+  if (job.result?.has_report)
+    return [{ name: "Open the report", address: choosing(pageOf("backups", "drills"), { report: String(job.number) }) }];
   const made = job.result?.new_vm;
   const vm = vms.find((vm) => (made ? vm.name === made : vm.uuid === job.vm));
   if (job.state !== "done" || !vm) return [];
