@@ -43,6 +43,10 @@ await inDialog("Delete", "Delete it", { place: older, typed: await older.getByTe
 await go("backups/targets");
 await inDialog("Check", "Check the backups");
 await inDialog("Restore all", "Restore the VMs");
+await run("schedule-add extra snapshot --vm till --every month");
+await go("backups/schedules");
+await inDialog("Run now", "Run it");
+await run("schedule-remove extra");
 await go("backups/drills");
 await inDialog("Plan a drill", "Begin the drill");
 

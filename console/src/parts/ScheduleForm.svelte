@@ -4,7 +4,8 @@
   import { Attempt } from "../api/attempt.svelte";
   import { api, ask } from "../api/client";
   import { named } from "../api/names";
-  import type { Done, Schedule } from "../api/types";
+  import { Reading } from "../api/reading.svelte";
+  import type { Done, Schedule, ScheduleSettings } from "../api/types";
   import { connection } from "../live/connection.svelte";
   import { said } from "../live/said";
   import Dialog from "./Dialog.svelte";
@@ -14,11 +15,11 @@
   const { old, saved, close }: { old: Schedule | null; saved: () => void; close: () => void } = $props();
   const WEEKDAYS = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
   const RULES = [
-    ["keep_last", "Newest", 0],
-    ["keep_hourly", "Hourly", 0],
-    ["keep_daily", "Daily", 7],
-    ["keep_weekly", "Weekly", 4],
-    ["keep_monthly", "Monthly", 0],
+    ["keep_last", "Newest"],
+    ["keep_hourly", "Hourly"],
+    ["keep_daily", "Daily"],
+    ["keep_weekly", "Weekly"],
+    ["keep_monthly", "Monthly"],
   ] as const;
   const store = connection.store;
   const was = untrack(() => old?.settings);
@@ -29,13 +30,10 @@
   let work = $state(was?.work ?? "backup");
   let target = $state(was?.target ?? "");
   let noFreeze = $state(was?.no_freeze ?? false);
-  let scope = $state(!was || was.all ? "all" : was.label ? `label=${was.label}` : `vm=${was.vm ?? ""}`);
-  let every = $state(was?.every ?? "day");
-  let weekday = $state(was?.every === "week" ? was.on : "Sunday");
-  let day = $state(was?.every === "month" ? Number(was.on) : 1);
-  let at = $state(was?.at ?? "02:00");
-  let zone = $state(was?.time_zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone);
-  const rules = $state(RULES.map(([field, title, usual]) => ({ field, title, count: was?.[field] ?? usual })));
+  let scope = $state(!was || was.all ? "all" : was.label ? `label=${was.label}` : "vms");
+  let vms = $state(was?.vm?.split(", ") ?? []);
+  /** What the person has set. The host fills in the rest. */
+  const own = $state<ScheduleSettings>({ ...was });
   let targets = $state.raw<string[]>([]);
   let done = $state.raw<Done | null>(null);
   const loading = new Attempt();
@@ -47,21 +45,29 @@
     });
   });
 
+  const body = $derived({
+    ...own,
+    work,
+    target: work === "backup" ? target : null,
+    no_freeze: work === "drill" ? null : noFreeze,
+    vm: scope === "vms" ? vms.join(",") : null,
+    label: scope.split("=")[1] ?? null,
+    all: scope === "all",
+    ...(work === "drill" && Object.fromEntries(RULES.map(([field]) => [field, null]))),
+  });
+  const reading = new Reading(
+    () => (work === "backup" && !target ? null : body),
+    (query) => ask(api().GET("/v1/schedule-preview", { params: { query } })),
+  );
+  const shown = <Field extends keyof ScheduleSettings>(field: Field) => own[field] ?? reading.value?.settings[field];
+  const days = $derived(shown("on")?.split(", ").filter((day) => WEEKDAYS.includes(day)) ?? []);
+  const chooseDay = (day: string, isOn: boolean) => (own.on = WEEKDAYS.filter((one) => (one === day ? isOn : days.includes(one))).join(", "));
+  /** The host takes one rule for the only one. So the others become the person's too. */
+  function setRule(changed: (typeof RULES)[number][0], count: number): void {
+    for (const [field] of RULES) own[field] = (field === changed ? count : shown(field)) ?? 0;
+  }
+
   async function send() {
-    const [kind, chosen = null] = scope.split("=");
-    const body = {
-      work,
-      target: work === "backup" ? target : null,
-      no_freeze: work === "drill" ? null : noFreeze,
-      vm: kind === "vm" ? chosen : null,
-      label: kind === "label" ? chosen : null,
-      all: kind === "all",
-      every,
-      on: every === "week" ? (weekday ?? null) : every === "month" ? String(day) : null,
-      at,
-      time_zone: zone,
-      ...Object.fromEntries(work === "drill" ? [] : rules.map((rule) => [rule.field, rule.count || 0] as const)),
-    };
     const request = { ...named(old?.name ?? name.trim()), body };
     done = old ? await ask(api().PUT("/v1/schedules/{name}", request)) : await ask(api().POST("/v1/schedules/{name}", request));
     saved();
@@ -87,9 +93,15 @@
         <select required bind:value={scope}>
           <option value="all">All VMs</option>
           {#each labels as label (label)}<option value="label={label}">VMs with the label {label}</option>{/each}
-          {#each store.vms as vm (vm.uuid)}<option value="vm={vm.name}">{vm.name}</option>{/each}
+          <option value="vms">Chosen VMs</option>
         </select>
       </label>
+      {#if scope === "vms"}
+        <fieldset>
+          <legend>VMs</legend>
+          {#each store.vms as vm (vm.uuid)}<label><input type="checkbox" value={vm.name} bind:group={vms} /> {vm.name}</label>{/each}
+        </fieldset>
+      {/if}
       {#if work === "backup"}
         <label>
           Target <select required bind:value={target}>
@@ -106,29 +118,65 @@
         </label>
       {/if}
       <label>
-        Every <select bind:value={every}>
+        Every <select bind:value={() => shown("every") ?? "", (every) => Object.assign(own, { every, on: null })}>
           {#each intervals as one (one)}<option>{one}</option>{/each}
         </select>
       </label>
-      {#if every === "week"}
-        <label>
-          Day of the week <select bind:value={weekday}>
-            {#each WEEKDAYS as one (one)}<option>{one}</option>{/each}
-          </select>
-        </label>
-      {:else if every === "month"}
-        <label>Day of the month <input type="number" required min="1" max="31" bind:value={day} /></label>
+      {#if own.every === "week"}
+        <fieldset>
+          <legend>Days</legend>
+          {#each WEEKDAYS as day (day)}
+            <label><input type="checkbox" bind:checked={() => days.includes(day), (isOn) => chooseDay(day, isOn)} /> {day}</label>
+          {/each}
+        </fieldset>
+      {:else if own.every === "month"}
+        <label>Day of the month <input inputmode="numeric" bind:value={() => shown("on") ?? "", (day) => (own.on = day)} /></label>
       {/if}
-      <label>Time of a run <input type="time" required bind:value={at} /></label>
-      <label>Time zone <input required list="time-zones" bind:value={zone} /></label>
+      <label>Time of a run <input bind:value={() => shown("at") ?? "", (time) => (own.at = time)} /></label>
+      <label>Time zone <input list="time-zones" bind:value={() => shown("time_zone") ?? "", (zone) => (own.time_zone = zone)} /></label>
       <datalist id="time-zones">
         {#each Intl.supportedValuesOf("timeZone") as one (one)}<option value={one}></option>{/each}
       </datalist>
       {#if work !== "drill"}
-        {#each rules as rule (rule.field)}<label>
-            {rule.title} copies to keep <input type="number" min="0" max="500" bind:value={rule.count} />
-          </label>{/each}
+        {#each RULES as [field, title] (field)}
+          <label>{title} copies to keep <input type="number" min="0" disabled={shown(field) == null} value={shown(field)} oninput={(event) => setRule(field, event.currentTarget.valueAsNumber || 0)} /></label>
+        {/each}
       {/if}
+      <p class="read" aria-live="polite">
+        {#if reading.fault}
+          {said(reading.fault)}
+        {:else if reading.value && reading.isFresh}
+          Runs {reading.value.when}.{reading.value.keeps && ` Keeps ${reading.value.keeps}.`}
+        {/if}
+      </p>
     </Form>
   {/if}
 </Dialog>
+
+<style>
+  .read,
+  fieldset {
+    grid-column: 1 / -1;
+  }
+  .read {
+    min-height: 2lh;
+  }
+  fieldset {
+    display: flex;
+    flex-wrap: wrap;
+    gap: 0 16px;
+    max-height: 180px;
+    margin: 0;
+    overflow: auto;
+    border: 1px solid var(--border);
+    border-radius: 7px;
+  }
+  fieldset label:has(input) {
+    display: flex;
+    align-items: center;
+    font-weight: 400;
+  }
+  fieldset label input {
+    width: auto;
+  }
+</style>

@@ -1,6 +1,6 @@
 <!-- The schedules for snapshots, backups and drills. -->
 <script lang="ts">
-  import { api, ask } from "../api/client";
+  import { api, ask, Refusal } from "../api/client";
   import { named } from "../api/names";
   import type { Schedule } from "../api/types";
   import { connection } from "../live/connection.svelte";
@@ -18,6 +18,7 @@
   const store = connection.store;
   let version = $state(0);
   let edited = $state.raw<Schedule | "new" | null>(null);
+  let started = $state.raw<Schedule | null>(null);
   let removed = $state<string | null>(null);
   const off = $derived(hindrance("administrator"));
 
@@ -30,6 +31,17 @@
     return () => clearTimeout(timer);
   });
 
+  const run = ({ name, what }: Schedule) => ({
+    name: "Run it",
+    text: `The pool makes a ${what} now. The regular runs keep their times.`,
+    command: `ev schedule-run ${quoted(name)}`,
+    act: async () => {
+      const all = await ask(api().POST("/v1/schedules/{name}/run", named(name)));
+      version += 1;
+      if (all.failures.length) throw new Refusal({ error: "refused", message: all.failures.join(". "), hint: "the schedule will try again" });
+      return all;
+    },
+  });
   const removal = (name: string) => ({
     name: "Remove the schedule",
     text: "It no longer runs. Its snapshots and backups stay until you delete them.",
@@ -63,6 +75,7 @@
       </td>
       <td>{one.is_running ? "running now" : when(one.next, store.time)}</td>
       <td>
+        <Button {off} onclick={() => (started = one)}>Run now</Button>
         <Button {off} onclick={() => (edited = one)}>Change</Button>
         <Button danger {off} onclick={() => (removed = one.name)}>Remove</Button>
       </td>
@@ -71,6 +84,7 @@
 </List>
 <p><Button {off} onclick={() => (edited = "new")}>Add a schedule</Button></p>
 {#if edited}<ScheduleForm old={edited === "new" ? null : edited} saved={() => (version += 1)} close={() => (edited = null)} />{/if}
+{#if started}<Ask title="Run {started.name} now?" choices={[run(started)]} close={() => (started = null)} />{/if}
 {#if removed}<Ask title="Remove {removed}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
 
 <style>
