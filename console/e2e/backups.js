@@ -36,7 +36,10 @@ const panel = page.getByRole("region", { name: "Panel of jobs" });
 await page.goto(`${address}/#/vms/tiny/backups`);
 renameSync(`${folder}/config`, `${folder}/away`);
 await click("Back up now");
-await page.locator("form").getByText(/Failed\..*no repository/).waitFor(within(90));
+await page
+  .locator("form")
+  .getByText(/Failed\..*no repository/)
+  .waitFor(within(90));
 found.push(...(await findingsInState(page, "a failed backup")));
 
 console.log("a backup that hangs follows the person to another page, and is cancelled there");
@@ -59,6 +62,12 @@ console.log("the VM is backed up, and restored as a new VM");
 await page.goto(`${address}/#/vms/tiny/backups`);
 await click("Back up now");
 await page.getByText(/Backed up .* ago/).waitFor(within(90));
+await click("Note");
+await dialog.getByRole("textbox").fill("<b>Jahresabschluß</b>\n決算");
+await click("Save the note");
+await click("Keep");
+await click("Keep it");
+await page.getByRole("row", { name: /<b>Jahresabschluß<\/b> 決算.*Kept from retention/ }).waitFor();
 found.push(...(await findingsInState(page, "the backups of a VM")));
 await click("New VM");
 await dialog.getByLabel("Name of the new VM").fill("copy");
@@ -72,15 +81,19 @@ await page.keyboard.press("Escape");
 console.log("the page of jobs has the files of a job whose dialog was closed");
 await page.goto(`${address}/#/vms/tiny/backups`);
 await click("Files");
-await dialog.getByLabel("File or folder").fill("/letter");
-await click("Read the files");
+await dialog.getByRole("row").getByRole("button").click(within(240));
+await dialog.getByRole("button", { name: "Fetch letter" }).waitFor();
+found.push(...(await findingsInState(page, "the files of a backup")));
+await click("Fetch letter");
+await dialog.getByRole("group", { name: /^Job/ }).waitFor();
 await click("Close", dialog);
 await page.goto(`${address}/#/jobs`);
 await page.reload();
 await page.getByRole("button", { name: "Save the files" }).waitFor(within(240));
 found.push(...(await findingsInState(page, "jobs with results")));
 const [download] = await Promise.all([page.waitForEvent("download"), click("Save the files")]);
-assert.match(readFileSync(await download.path(), "utf8"), /Dear Anna/);
+assert.match(readFileSync(await download.path(), "utf8"), /^Dear Anna/);
+assert.equal(download.suggestedFilename(), "letter");
 
 assert.deepEqual(found, []);
 await browser.close();

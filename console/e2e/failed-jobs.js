@@ -1,5 +1,5 @@
 // Each form's job fails, and the same page shows the reason: node failed-jobs.js ADDRESS SECRET
-// The VM till is shut down on h1, with the snapshot monday, a removed disk and a backup in nas. The target also has a deleted VM.
+// The VM till is shut down on h1, with the snapshot monday, a removed disk and a backup in nas. The target also has a VM of another pool.
 import assert from "node:assert/strict";
 import { actsOn } from "./acts.js";
 import { accept, open } from "./browser.js";
@@ -34,7 +34,10 @@ await go("vms/till/backups");
 await inForm("Back up now");
 await inDialog("New VM", "Make the VM", { typed: "copy" });
 await inDialog("Go back", "Restore the disks");
-await inDialog("Files", "Read the files", { typed: "/etc/hosts" });
+await click("Files");
+await dialog.getByText("Type a path instead").click();
+await dialog.getByRole("textbox").fill("/etc/hosts");
+await inForm("Read the files");
 await run("vm-backup till --wait");
 await row(/^till/).nth(1).waitFor();
 const older = row(/^till/).last();
@@ -84,7 +87,9 @@ await inForm("Create and start");
 await run("vm-force-off fresh --wait");
 
 await go("hosts");
-await inDialog("Take out of service", "Take out of service", { place: page.locator("section", { has: page.getByRole("heading", { name: "h2", exact: true }) }) });
+await inDialog("Take out of service", "Take out of service", {
+  place: page.locator("section", { has: page.getByRole("heading", { name: "h2", exact: true }) }),
+});
 
 assert.deepEqual(errors, []);
 await browser.close();

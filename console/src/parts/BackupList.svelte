@@ -10,6 +10,7 @@
   import { backupsVersion } from "../words/backups";
   import { size, when } from "../words/amounts";
   import Ask from "./Ask.svelte";
+  import BackupFiles from "./BackupFiles.svelte";
   import Button from "./Button.svelte";
   import DeletedBackups from "./DeletedBackups.svelte";
   import Dialog from "./Dialog.svelte";
@@ -71,7 +72,6 @@
     return done;
   }
   const newVm = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/restore", { ...path(backup), body: { name: typed } })));
-  const extract = (backup: Backup) => begin(ask(api().POST("/v1/backups/{id}/files", { ...path(backup), body: { paths: [typed.trim()] } })));
   async function note(backup: Backup, text: string): Promise<void> {
     await ask(api().PUT("/v1/backups/{id}/note", { ...path(backup), body: { text } }));
     changes += 1;
@@ -180,17 +180,13 @@
     <Ask title="The backup {short(backup)}" choices={[backup.is_kept ? release(backup) : keep(backup)]} {close} after={() => (changes += 1)} />
   {:else if what === "delete"}
     <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
+  {:else if what === "files"}
+    <BackupFiles {backup} {close} />
   {:else}
-    <Dialog title="{what === 'new' ? 'Make a new VM' : 'Read files'} from the backup {short(backup)}" isDone={isBegun} {close}>
-      {#if what === "new"}
-        <Form button="Make the VM" send={() => newVm(backup)}>
-          <label>Name of the new VM <input required maxlength="63" bind:value={typed} /></label>
-        </Form>
-      {:else}
-        <Form button="Read the files" send={() => extract(backup)}>
-          <label>File or folder in the guest <input required placeholder="/etc/hosts" bind:value={typed} /></label>
-        </Form>
-      {/if}
+    <Dialog title="Make a new VM from the backup {short(backup)}" isDone={isBegun} {close}>
+      <Form button="Make the VM" send={() => newVm(backup)}>
+        <label>Name of the new VM <input required maxlength="63" bind:value={typed} /></label>
+      </Form>
     </Dialog>
   {/if}
 {/if}

@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Snippet } from "svelte";
 
-  const { title, close, isDone = false, children }: { title: string; close: () => void; isDone?: boolean; children: Snippet } = $props();
+  const { title, close, isDone = false, wide = false, children }: { wide?: boolean; title: string; close: () => void; isDone?: boolean; children: Snippet } = $props();
   const id = $props.id();
   let dialog: HTMLDialogElement;
 
@@ -15,7 +15,7 @@
   });
 </script>
 
-<dialog bind:this={dialog} onclose={close} aria-labelledby={id}>
+<dialog class:wide bind:this={dialog} onclose={close} aria-labelledby={id}>
   <h2 {id}>{title}</h2>
   {@render children()}
   <p><button class="button" type="button" onclick={() => dialog.close()}>{isDone ? "Close" : "Cancel"}</button></p>
@@ -26,6 +26,9 @@
     width: min(520px, calc(100vw - 28px));
     padding: 22px;
     overflow-wrap: anywhere;
+  }
+  .wide {
+    width: min(760px, calc(100vw - 28px));
   }
   dialog > :global(form) {
     padding: 0;

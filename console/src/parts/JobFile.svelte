@@ -5,6 +5,7 @@
   import { api, ask } from "../api/client";
   import { keyOfExport } from "../api/exports";
   import type { Job } from "../api/types";
+  import { onlyFile } from "../api/unpack";
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
   import { save } from "../save";
@@ -19,11 +20,14 @@
   const key = $derived(job.kind === "export-snapshot" && isExportKept(job, store.time) ? keyOfExport(session.pool, job.number) : null);
   const until = $derived(job.result?.files_until);
   /** A browser sends no token with a download, so nobody can pass it on to another pool. */
-  const address = $derived(session.pool ? `https://${store.hosts.find((host) => host.state === "online")?.api_address}` : connection.address);
+  const address = $derived(
+    session.pool ? `https://${store.hosts.find((host) => host.state === "online")?.api_address}` : connection.address,
+  );
 
   async function download(): Promise<void> {
     const file = await ask(api().GET("/v1/backup-files/{job}", { params: { path: { job: String(job.number) } }, parseAs: "blob" }));
-    save(`files-of-job-${job.number}.tar`, "application/x-tar", file);
+    const only = await onlyFile(file);
+    save(only?.name ?? `files-of-job-${job.number}.tar`, "application/octet-stream", only ?? file);
   }
 </script>
 
@@ -31,7 +35,11 @@
   <a class="button first named" href="{address}/v1/exports/{key}" download="{job.object}.ova">Save {job.object}.ova</a>
   <small>The host keeps the file for a day. Everybody who has this link can read it.</small>
 {:else if until && store.time < Date.parse(until)}
-  <Button first off={attempt.isBusy ? "The files are on their way." : hindrance("administrator")} onclick={() => attempt.make(() => act(download))}>
+  <Button
+    first
+    off={attempt.isBusy ? "The files are on their way." : hindrance("administrator")}
+    onclick={() => attempt.make(() => act(download))}
+  >
     {attempt.isBusy ? "Downloading …" : "Save the files"}
   </Button>
   {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
