@@ -4,20 +4,22 @@ import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { svelte } from "@sveltejs/vite-plugin-svelte";
 import { defineConfig, type Plugin } from "vite";
+import { buildManual } from "./manual.js";
 
 const SITE = "dist/site";
 /** What a browser may load before it shows the sign-in page, compressed. */
 const FIRST_LOAD_MAX_KB = (JSON.parse(readFileSync("budgets.json", "utf8")) as { first_load_gzip_kb: number }).first_load_gzip_kb;
 
-/** Compresses all files once, so that `evd` can send them as they are. Fonts are compressed already. */
+/** Adds the manual, and compresses all files once, so that `evd` can send them as they are. Fonts are compressed already. */
 function compress(): Plugin {
   return {
     name: "compress",
     apply: "build",
     closeBundle() {
+      buildManual(SITE);
       for (const name of readdirSync(SITE, { recursive: true, encoding: "utf8" })) {
         const path = join(SITE, name);
-        if (!/\.(html|js|css|svg)$/.test(name)) continue;
+        if (!/\.(html|js|css|svg|json)$/.test(name)) continue;
         writeFileSync(`${path}.gz`, gzipSync(readFileSync(path), { level: 9 }));
         rmSync(path);
       }
@@ -43,7 +45,7 @@ export default defineConfig({
     outDir: SITE,
     emptyOutDir: true,
     target: "es2022",
-    rollupOptions: { input: ["index.html", "serial.html"] },
+    rollupOptions: { input: ["index.html", "serial.html", "manual.html"] },
     // The content security policy allows no `data:` addresses for fonts and styles.
     assetsInlineLimit: 0,
   },

@@ -9,7 +9,7 @@ const [address, secret] = process.argv.slice(2);
 const { browser, page } = await open(address);
 const { dialog, click } = actsOn(page);
 await accept(page, address, secret);
-await page.goto(`${address}/#/backups/targets`);
+await page.goto(`${address}/#/backups`);
 await page.getByText("without a fresh password", { exact: true }).waitFor();
 const found = await findingsInState(page, "the changes of a token");
 
@@ -24,6 +24,7 @@ for (const [button, choice, note] of [
   await dialog.getByText(note).waitFor(within(30));
   await page.keyboard.press("Escape");
   await page.getByRole("button", { name: button, exact: true }).waitFor({ state: "hidden" });
+  await page.getByRole("link", { name: "Targets" }).click();
 }
 
 assert.deepEqual(found, []);

@@ -107,6 +107,7 @@
           Connecting …
         {/if}
       </p>
+      <a href="{connection.address}/manual/index.html" target="_blank">Manual</a>
       <button class="plain" onclick={() => theme.switch()} title="Light or dark"><Icon name="theme" /><span class="unseen">Light or dark</span></button>
     </header>
     <div role="status">

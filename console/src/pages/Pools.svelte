@@ -107,6 +107,7 @@
 {#if removed}
   {@const pool = removed.name}
   <Ask
+    help="console#several-pools"
     title="Remove {pool} from the console?"
     choices={[{ name: `Remove ${pool}`, text: `Nothing changes in ${pool} itself. You are signed out there.`, command: `ev other-pool-remove ${pool}`, danger: true, act: () => remove(pool) }]}
     close={() => (removed = null)}

@@ -83,6 +83,7 @@
         {/if}
       </small>
     </p>
+    <p><a href="/manual/index.html">Manual</a></p>
   </form>
 </main>
 

@@ -46,9 +46,9 @@
 {#if lacks("operator", vm)}
   <!-- The address can name a dialog that is not for this person. -->
 {:else if open === "start"}
-  <Ask title="Start {vm.name}?" choices={START} close={() => show("")} />
+  <Ask help="console#what-it-does" title="Start {vm.name}?" choices={START} close={() => show("")} />
 {:else if open === "power"}
-  <Ask title="Power of {vm.name}" choices={POWER} close={() => show("")} />
+  <Ask help="console#what-it-does" title="Power of {vm.name}" choices={POWER} close={() => show("")} />
 {:else if open === "move" || open === "switch"}
   {#key vm.uuid}<Move {vm} close={() => show("")} />{/key}
 {/if}

@@ -18,6 +18,7 @@
   }
   interface Props {
     title: string;
+    help: string;
     choices: Choice[];
     close: () => void;
     /** Follows when the pool has accepted it and the person has read the notes. */
@@ -25,7 +26,7 @@
     /** Data can be lost. So the person has to type this text first. */
     mustType?: string;
   }
-  const { title, choices, close, after, mustType = "" }: Props = $props();
+  const { title, help, choices, close, after, mustType = "" }: Props = $props();
 
   const attempt = new Attempt();
   let chosen = $state.raw<Choice | null>(null);
@@ -51,7 +52,7 @@
   }
 </script>
 
-<Dialog {title} close={end} {isDone}>
+<Dialog {title} {help} close={end} {isDone}>
   {#if mustType && !isDone}<label>To be sure, type <b>{mustType}</b> <input autocomplete="off" bind:value={typed} /></label>{/if}
   <ul>
     {#each isDone ? [] : choices as choice (choice.name)}

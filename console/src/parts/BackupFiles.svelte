@@ -57,7 +57,10 @@
   /** Below the root of Linux, other file systems can be mounted. Their folders must not look empty. */
   function locate(folders: string[]): { file_system: string | null; path: string } {
     const mounted = place.system?.place?.startsWith("/") ? place.system.place : null;
-    return { file_system: mounted ? null : (place.system?.device ?? null), path: `${mounted?.replace(/\/$/, "") ?? ""}/${folders.join("/")}` };
+    return {
+      file_system: mounted ? null : (place.system?.device ?? null),
+      path: `${mounted?.replace(/\/$/, "") ?? ""}/${folders.join("/")}`,
+    };
   }
   function open(system: System | undefined, folders: string[], offsets: number[] = []): void {
     place = { system, folders, offsets };
@@ -67,19 +70,24 @@
     ask(api().POST("/v1/backups/{id}/files", { params: { path: { id: backup.id } }, body: { file_system, paths: [path] } }));
 </script>
 
-<Dialog title="Files of {backup.vm} from {when(backup.taken, store.time)}" isDone wide {close}>
+<Dialog help="backups#single-files" title="Files of {backup.vm} from {when(backup.taken, store.time)}" isDone wide {close}>
   <div class="stack">
     <nav aria-label="Folders above" tabindex="-1" bind:this={trail}>
       <button class="name" onclick={() => open(undefined, [])}>File systems</button>
       {#each place.system ? [nameOf(place.system), ...place.folders] : [] as name, depth (depth)}
-        <span aria-hidden="true">›</span><button class="name" onclick={() => open(place.system, place.folders.slice(0, depth))}><bdi>{name}</bdi></button>
+        <span aria-hidden="true">›</span><button class="name" onclick={() => open(place.system, place.folders.slice(0, depth))}>
+          <bdi>{name}</bdi>
+        </button>
       {/each}
     </nav>
     {#if problem}
       <Problem {problem} />
       <p><button class="button" onclick={() => (place = { ...place })}>Try again</button></p>
     {:else if !found || found.waiting}
-      <div><p role="status">{said(found?.waiting ?? "reading the backup")}</p><Progress calm part={null} label="Reading the backup" /></div>
+      <div>
+        <p role="status">{said(found?.waiting ?? "reading the backup")}</p>
+        <Progress calm part={null} label="Reading the backup" />
+      </div>
     {:else}
       {@const end = offset + found.entries.length}
       <div class="list">
@@ -89,25 +97,46 @@
               {#each found.file_systems as system (system.device)}
                 <tr>
                   <td><button class="name" onclick={() => open(system, [])}>{nameOf(system)}</button> <bdi>{system.label}</bdi></td>
-                  <td><small>{[system.kind, system.size_bytes && size(system.size_bytes), system.place && system.device].filter(Boolean).join(", ")}</small></td>
+                  <td>
+                    <small>
+                      {[system.kind, system.size_bytes && size(system.size_bytes), system.place && system.device]
+                        .filter(Boolean)
+                        .join(", ")}
+                    </small>
+                  </td>
                 </tr>
               {/each}
               {#each found.entries as entry, number (number)}
                 {@const path = [...place.folders, entry.name]}
                 <tr>
                   <td>
-                    {#if entry.kind === "folder"}<button class="name" onclick={() => open(place.system, path)}><bdi>{entry.name}</bdi></button>{:else}<bdi>{entry.name}</bdi>{/if}
-                    <small>{entry.size_bytes == null ? entry.kind : size(entry.size_bytes)}{entry.changed ? `, ${when(entry.changed, store.time)}` : ""}</small>
+                    {#if entry.kind === "folder"}<button class="name" onclick={() => open(place.system, path)}>
+                        <bdi>{entry.name}</bdi>
+                      </button>{:else}<bdi>{entry.name}</bdi>{/if}
+                    <small>
+                      {entry.size_bytes == null ? entry.kind : size(entry.size_bytes)}{entry.changed
+                        ? `, ${when(entry.changed, store.time)}`
+                        : ""}
+                    </small>
                   </td>
                   <td class="number">
                     {#if entry.kind === "file" || entry.kind === "folder"}
-                      <button class="button" aria-label="Fetch {entry.name}" disabled={attempt.isBusy} onclick={() => attempt.make(() => act(() => extract(locate(path))))}>Fetch</button>
+                      <button
+                        class="button"
+                        aria-label="Fetch {entry.name}"
+                        disabled={attempt.isBusy}
+                        onclick={() => attempt.make(() => act(() => extract(locate(path))))}
+                      >
+                        Fetch
+                      </button>
                     {/if}
                   </td>
                 </tr>
               {/each}
               {#if found.total + found.file_systems.length === 0}
-                <tr><td class="empty">{place.system ? "This folder is empty." : "The host has found no file system on these disks."}</td></tr>
+                <tr>
+                  <td class="empty">{place.system ? "This folder is empty." : "The host has found no file system on these disks."}</td>
+                </tr>
               {/if}
             </tbody>
           </table>
@@ -116,8 +145,12 @@
       {#if found.total > found.entries.length}
         <p>
           {offset + 1} to {end} of {found.total}
-          <button class="button" disabled={offset === 0} onclick={() => open(place.system, place.folders, place.offsets.slice(0, -1))}>Previous</button>
-          <button class="button" disabled={end >= found.total} onclick={() => open(place.system, place.folders, [...place.offsets, end])}>Next</button>
+          <button class="button" disabled={offset === 0} onclick={() => open(place.system, place.folders, place.offsets.slice(0, -1))}>
+            Previous
+          </button>
+          <button class="button" disabled={end >= found.total} onclick={() => open(place.system, place.folders, [...place.offsets, end])}>
+            Next
+          </button>
         </p>
       {/if}
     {/if}

@@ -122,7 +122,9 @@
     <label>
       Target
       {#if targets}
-        <select required bind:value={target}>{#each targets as one (one.name)}<option>{one.name}</option>{/each}</select>
+        <select required bind:value={target}>
+          {#each targets as one (one.name)}<option>{one.name}</option>{/each}
+        </select>
       {:else}
         <input maxlength="63" bind:value={target} />
       {/if}
@@ -144,12 +146,16 @@
 >
   {#snippet row(backup: Backup)}
     <tr>
-      <th scope="row">{backup.vm}{#if backup.note}<p class="note" dir="auto">{backup.note}</p>{/if}</th>
+      <th scope="row">
+        {backup.vm}{#if backup.note}<p class="note" dir="auto">{backup.note}</p>{/if}
+      </th>
       <td>
         {when(backup.taken, store.time)}<small>{short(backup)}</small>{#if backup.damaged}<b>Damaged: {backup.damaged}</b>{/if}
       </td>
       <td>
-        {backup.target}{#if backup.schedule}<small>schedule {backup.schedule}</small>{/if}{#if backup.is_kept}<small><b>Kept from retention</b></small>{/if}
+        {backup.target}{#if backup.schedule}<small>schedule {backup.schedule}</small>{/if}{#if backup.is_kept}<small>
+            <b>Kept from retention</b>
+          </small>{/if}
       </td>
       <td>{backup.sent_bytes == null ? "" : size(backup.sent_bytes)}</td>
       <td>
@@ -170,6 +176,7 @@
   {@const { what, backup } = chosen}
   {#if what === "over"}
     <Ask
+      help="backups#restore-over-a-vm"
       title="Go back to the backup {short(backup)}?"
       choices={hasLostDisk(backup) ? [over(backup), overLost(backup)] : [over(backup)]}
       {close}
@@ -177,13 +184,25 @@
   {:else if what === "note"}
     <NoteForm of="the backup {short(backup)}" old={backup.note} save={(text) => note(backup, text)} {close} />
   {:else if what === "keep"}
-    <Ask title="The backup {short(backup)}" choices={[backup.is_kept ? release(backup) : keep(backup)]} {close} after={() => (changes += 1)} />
+    <Ask
+      help="backups#keep-a-backup"
+      title="The backup {short(backup)}"
+      choices={[backup.is_kept ? release(backup) : keep(backup)]}
+      {close}
+      after={() => (changes += 1)}
+    />
   {:else if what === "delete"}
-    <Ask title="Delete the backup {short(backup)}?" choices={[remove(backup)]} mustType={short(backup)} {close} />
+    <Ask
+      help="backups#check-and-delete"
+      title="Delete the backup {short(backup)}?"
+      choices={[remove(backup)]}
+      mustType={short(backup)}
+      {close}
+    />
   {:else if what === "files"}
     <BackupFiles {backup} {close} />
   {:else}
-    <Dialog title="Make a new VM from the backup {short(backup)}" isDone={isBegun} {close}>
+    <Dialog help="backups#restore" title="Make a new VM from the backup {short(backup)}" isDone={isBegun} {close}>
       <Form button="Make the VM" send={() => newVm(backup)}>
         <label>Name of the new VM <input required maxlength="63" bind:value={typed} /></label>
       </Form>

@@ -237,21 +237,28 @@
   {@const { what, target: whole } = chosen}
   {@const target = whole.name}
   {#if what === "key"}
-    <Dialog title="Confirm the recovery key of {target}" {close}>
+    <Dialog help="backups#add-a-target" title="Confirm the recovery key of {target}" {close}>
       <Form button="Confirm" send={() => confirm(target)}>
         <label>Your copy of the key <input required autocomplete="off" spellcheck="false" bind:value={edited.key} /></label>
       </Form>
     </Dialog>
   {:else if what === "place"}
-    <Ask title="Is {target} at the right place?" choices={placeChoices(whole)} {close} after={() => (changes += 1)} />
+    <Ask
+      help="ransomware#what-a-token-can-do"
+      title="Is {target} at the right place?"
+      choices={placeChoices(whole)}
+      {close}
+      after={() => (changes += 1)}
+    />
   {:else if what === "change"}
-    <Dialog title="Change {target}" {close}>
+    <Dialog help="backup-targets" title="Change {target}" {close}>
       <p>Empty fields of credentials keep their values. A new location or proxy needs its secret again.</p>
       <Form button="Save" send={() => change(whole)}>{@render fields(edited)}</Form>
     </Dialog>
   {:else}
     {@const choice = choices(target)[what]}
     <Ask
+      help="backups#check-and-delete"
       title="{target}: {choice.name}?"
       choices={[choice]}
       mustType={what === "remove" ? target : ""}

@@ -125,7 +125,7 @@
   {#if isDown}<small>Shut {vm.name} down before you delete it{isMirrored ? ", or take it back to an older state" : ""}.</small>{/if}
 </section>
 {#if open && choices.length && !forbidden}
-  <Ask title={titles[open]} {choices} mustType={open === "revert" || (open === "delete" && keptFor === 0) ? vm.name : ""} close={() => show("")} />
+  <Ask help="repair" title={titles[open]} {choices} mustType={open === "revert" || (open === "delete" && keptFor === 0) ? vm.name : ""} close={() => show("")} />
 {/if}
 
 <style>

@@ -62,7 +62,7 @@
     </ul>
   </section>
 {/if}
-{#if purged}<Ask title="Remove the disks of {purged.name}?" choices={[purge(purged)]} mustType={purged.name} close={() => (purged = null)} />{/if}
+{#if purged}<Ask help="repair#deleted-vms-and-old-disks" title="Remove the disks of {purged.name}?" choices={[purge(purged)]} mustType={purged.name} close={() => (purged = null)} />{/if}
 
 <style>
   section {

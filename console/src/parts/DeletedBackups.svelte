@@ -66,7 +66,13 @@
   {#if all.length > shown}<p><button class="button" onclick={() => (shown += SHOWN_AT_ONCE)}>Show older deleted backups</button></p>{/if}
 {/if}
 {#if chosen}
-  <Ask title="Undelete the backup {short(chosen)}?" choices={[undelete(chosen)]} close={() => (chosen = null)} after={changed} />
+  <Ask
+    help="ransomware#the-grace-period"
+    title="Undelete the backup {short(chosen)}?"
+    choices={[undelete(chosen)]}
+    close={() => (chosen = null)}
+    after={changed}
+  />
 {/if}
 
 <style>

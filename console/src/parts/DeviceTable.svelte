@@ -84,6 +84,7 @@
 </Scroll>
 {#if removed}
   <Ask
+    help="hardware#remove-a-disk"
     title={removed.device === "disk" ? `Remove disk ${removed.number} of ${vm.name}?` : `Remove a network adapter of ${vm.name}?`}
     choices={choices(removed.device, removed.number)}
     mustType={removed.device === "disk" && keptFor === 0 ? vm.name : ""}
@@ -92,6 +93,7 @@
 {:else if kept}
   {@const { number, isPurged } = kept}
   <Ask
+    help="hardware#remove-a-disk"
     title={isPurged ? `Delete the files of disk ${number} of ${vm.name}?` : `Restore disk ${number} of ${vm.name}?`}
     choices={isPurged ? [purging(number)] : restorings(number)}
     mustType={isPurged ? vm.name : ""}

@@ -1,8 +1,9 @@
 <!-- Something that must be answered first. Escape and its last button close it, and then the focus is where it was. -->
 <script lang="ts">
   import type { Snippet } from "svelte";
+  import Help from "./Help.svelte";
 
-  const { title, close, isDone = false, wide = false, children }: { wide?: boolean; title: string; close: () => void; isDone?: boolean; children: Snippet } = $props();
+  const { title, help, close, isDone = false, wide = false, children }: { wide?: boolean; title: string; help: string; close: () => void; isDone?: boolean; children: Snippet } = $props();
   const id = $props.id();
   let dialog: HTMLDialogElement;
 
@@ -18,7 +19,7 @@
 <dialog class:wide bind:this={dialog} onclose={close} aria-labelledby={id}>
   <h2 {id}>{title}</h2>
   {@render children()}
-  <p><button class="button" type="button" onclick={() => dialog.close()}>{isDone ? "Close" : "Cancel"}</button></p>
+  <p><button class="button" type="button" onclick={() => dialog.close()}>{isDone ? "Close" : "Cancel"}</button> <Help {help} /></p>
 </dialog>
 
 <style>
@@ -40,6 +41,9 @@
   }
   p {
     margin-top: 12px;
-    text-align: right;
+    display: flex;
+    flex-direction: row-reverse;
+    align-items: center;
+    justify-content: space-between;
   }
 </style>

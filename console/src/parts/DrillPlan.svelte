@@ -33,7 +33,7 @@
   }
 </script>
 
-<Dialog title="Plan a drill" {close}>
+<Dialog help="drill#what-a-drill-tests" title="Plan a drill" {close}>
   <label>
     VMs to test
     <select bind:value={chosen}>

@@ -26,7 +26,7 @@
   }
 </script>
 
-<Dialog title="Drill {drill.number}" {close}>
+<Dialog help="drill#the-report" title="Drill {drill.number}" {close}>
   <p><Mark kind={drillMark(drill)} /> <b>{capital(drill.summary)}</b></p>
   <p><button class="button first" onclick={() => void attempt.make(savePage)}>Save the page for printing</button></p>
   <p>

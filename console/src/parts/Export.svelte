@@ -29,7 +29,7 @@
   }
 </script>
 
-<Dialog title="Export {snapshot.name}" isDone={begun !== null} {close}>
+<Dialog help="export#export" title="Export {snapshot.name}" isDone={begun !== null} {close}>
   <Form button="Export" {send} off={lacks("administrator") || (job?.state === "under-way" ? "It is being exported." : "")}>
     <label>
       For

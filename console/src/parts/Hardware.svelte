@@ -60,22 +60,22 @@
 <p>{@render button("disk", "Add a disk")} {@render button("nic", "Add a network adapter")}</p>
 {#key vm.uuid}
   {#if open === "disk"}
-    <Dialog title="A new disk for {vm.name}" isDone {close}><NewDevices {vm} kind="disk" /></Dialog>
+    <Dialog help="hardware#add-a-disk" title="A new disk for {vm.name}" isDone {close}><NewDevices {vm} kind="disk" /></Dialog>
   {:else if open === "nic"}
-    <Dialog title="A new adapter for {vm.name}" isDone {close}><NewDevices {vm} kind="nic" /></Dialog>
+    <Dialog help="hardware#network-adapters" title="A new adapter for {vm.name}" isDone {close}><NewDevices {vm} kind="nic" /></Dialog>
   {:else if open === "grow"}
     {@const number = Number(router.chosen("disk"))}
-    {#key number}<Dialog title="Disk {number} of {vm.name}" isDone {close}><Grow {vm} {number} /></Dialog>{/key}
+    {#key number}<Dialog help="hardware#make-a-disk-larger" title="Disk {number} of {vm.name}" isDone {close}><Grow {vm} {number} /></Dialog>{/key}
   {:else if open === "size"}
-    <Dialog title="Change {vm.name}" isDone {close}><Size {vm} after={close} /></Dialog>
+    <Dialog help="hardware#memory-processors-name-labels-start-order" title="Change {vm.name}" isDone {close}><Size {vm} after={close} /></Dialog>
   {:else if open === "model"}
-    <Dialog title="The processor of {vm.name}" isDone {close}><CpuModel {vm} after={close} /></Dialog>
+    <Dialog help="hardware#the-processor-model" title="The processor of {vm.name}" isDone {close}><CpuModel {vm} after={close} /></Dialog>
   {:else if open === "machine"}
-    <Dialog title="The machine of {vm.name}" isDone {close}><MachineType {vm} after={close} /></Dialog>
+    <Dialog help="upgrade#a-new-qemu" title="The machine of {vm.name}" isDone {close}><MachineType {vm} after={close} /></Dialog>
   {:else if open === "cd"}
-    <Dialog title="CD of {vm.name}" isDone {close}><Cd {vm} /></Dialog>
+    <Dialog help="hardware#cds-and-booting" title="CD of {vm.name}" isDone {close}><Cd {vm} /></Dialog>
   {:else if open === "devices" && vm.devices}
-    <Dialog title="Devices of {vm.name}" isDone {close}><Devices {vm} after={close} /></Dialog>
+    <Dialog help="hardware#the-disk-controller" title="Devices of {vm.name}" isDone {close}><Devices {vm} after={close} /></Dialog>
   {/if}
 {/key}
 <Care {vm} />

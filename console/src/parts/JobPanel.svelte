@@ -67,7 +67,12 @@
   </section>
 {/if}
 {#if cancelled && way}
-  <Ask title="Cancel job {cancelled.number}?" choices={[{ ...way, name: "Stop the job", text: `${cancelled.object}: ${cancelled.what}. ${way.text}` }]} {close} />
+  <Ask
+    help="console#jobs"
+    title="Cancel job {cancelled.number}?"
+    choices={[{ ...way, name: "Stop the job", text: `${cancelled.object}: ${cancelled.what}. ${way.text}` }]}
+    {close}
+  />
 {/if}
 
 <style>

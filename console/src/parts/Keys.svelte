@@ -14,7 +14,7 @@
   ] as const;
 </script>
 
-<Dialog title="Keys" {close} isDone>
+<Dialog help="console#keys" title="Keys" {close} isDone>
   <dl>
     {#each KEYS as [key, what] (key)}<dt><kbd>{key}</kbd></dt><dd>{what}</dd>{/each}
   </dl>

@@ -41,7 +41,7 @@
   }
 </script>
 
-<Dialog title="{PURPOSES[purpose].name}: {host}" {close}>
+<Dialog help="maintenance#take-a-host-out-of-service" title="{PURPOSES[purpose].name}: {host}" {close}>
   {#if plan}
     <p>{plan.vms.length ? `${count(plan.vms.length, "VM")} ${plan.vms.length === 1 ? "needs" : "need"} ${host}:` : `No VM needs ${host} now.`}</p>
     <ul>

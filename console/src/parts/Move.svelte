@@ -68,4 +68,4 @@
   });
 </script>
 
-<Ask {title} {choices} {close} />
+<Ask help="maintenance#move-a-vm" {title} {choices} {close} />

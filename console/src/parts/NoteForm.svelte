@@ -8,7 +8,7 @@
   let text = $state(untrack(() => old));
 </script>
 
-<Dialog title="About {of}" {close}>
+<Dialog help="console#notes" title="About {of}" {close}>
   <Form button="Save the note" send={() => save(text)} after={close}>
     <label>Note <textarea rows="5" dir="auto" bind:value={text}></textarea><small>In any language. Viewers can read it too</small></label>
   </Form>

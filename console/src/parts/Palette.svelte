@@ -1,12 +1,13 @@
-<!-- Finds VMs, hosts, pages, actions, people and what has happened, by words: Ctrl+K. -->
+<!-- Finds VMs, hosts, pages, actions, addresses, people, sections of the manual and what has happened, by words: Ctrl+K. -->
 <script lang="ts">
   import { onMount } from "svelte";
   import { pageOf } from "../address";
   import { api, ask } from "../api/client";
   import { connection } from "../live/connection.svelte";
+  import { sections } from "../manual/sections";
   import { lacks } from "../rights";
   import { here } from "../router.svelte";
-  import { best, members, ofPast, ofVm, pages, type Find } from "../words/finds";
+  import { addresses, best, members, ofManual, ofPast, ofVm, pages, type Find } from "../words/finds";
 
   const { close }: { close: () => void } = $props();
   const SHOWN = 9;
@@ -18,13 +19,17 @@
   /** What the stream does not tell. */
   let asked = $state.raw<Find[]>([]);
 
-  const things = $derived([...pages(), ...store.vms.flatMap(ofVm), ...(store.pool ? members(store.pool) : []), ...asked]);
+  const things = $derived([...pages(), ...store.vms.flatMap(ofVm), ...(store.pool ? members(store.pool) : []), ...addresses(store.vms, store.hosts), ...asked]);
+  let manual = $state.raw<Find[]>([]);
+  /** The manual keeps a few places, however many VMs match. */
+  const help = $derived(words.trim() ? best(manual, words).slice(0, 3) : []);
   const past = $derived(ofPast(store.events, store.jobs));
-  const found = $derived([...best(things, words), ...(words.trim() ? best(past, words) : [])].slice(0, SHOWN));
+  const found = $derived([...best(things, words), ...(words.trim() ? best(past, words) : [])].slice(0, SHOWN - help.length).concat(help));
   const chosen = $derived(Math.min(place, found.length - 1));
 
   onMount(() => {
     dialog.showModal();
+    sections().then((all) => (manual = ofManual(all)), () => undefined);
     const add = (kind: string, address: string, names: Promise<string[]>) =>
       // A list that can't be had now is left out. The others are found.
       names.then((all) => (asked = [...asked, ...all.map((name) => ({ name, kind, address }))])).catch(() => undefined);
@@ -42,7 +47,8 @@
   function go(address: string | undefined) {
     if (address === undefined) return;
     dialog.close();
-    location.hash = here(address);
+    if (address.startsWith("#")) location.hash = here(address);
+    else open(connection.address + address);
   }
   function press(event: KeyboardEvent) {
     const steps: Record<string, number> = { ArrowDown: 1, ArrowUp: -1 };

@@ -17,7 +17,7 @@
   }
 </script>
 
-<Dialog title="Your password, please" close={() => again.answer?.(false)}>
+<Dialog help="access#people" title="Your password, please" close={() => again.answer?.(false)}>
   <form onsubmit={give}>
     <p>You gave it some time ago, and this change needs it again.</p>
     <input type="text" autocomplete="username" value={session.user} hidden />

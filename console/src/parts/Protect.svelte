@@ -84,7 +84,7 @@
         {:else if one.level === 0}<p><Mark kind="off" /> Always possible</p>
         {:else if answer}<p><Mark kind={answer.candidate ? "good" : "bad"} /> <b>{answer.candidate ? "Possible" : "Not possible"}</b></p>
         {:else if attempt.isBusy}<p>is being checked …</p>{/if}
-        <ul>{#each answer?.candidate ? [] : (answer?.reasons ?? []) as reason (reason)}<li><small>{reason}</small></li>{/each}</ul>
+        <ul>{#each answer?.candidate === false ? answer.reasons : [] as reason (reason)}<li><small>{reason}</small></li>{/each}</ul>
         {#if answer?.candidate && answer.reasons.length}<small>Choose it to read {count(answer.reasons.length, "remark")} below</small>{/if}
       </div>
     </label>
@@ -110,7 +110,7 @@
 {#if of(chosen)?.candidate && of(chosen)?.reasons.length}
   <section class="panel"><h2>About Level {chosen}</h2>{#each of(chosen)?.reasons ?? [] as reason (reason)}<p class="quiet">{reason}</p>{/each}</section>
 {/if}
-{#if asks}<Ask title="{choice.name}?" choices={[choice]} mustType={overwritten ? target.trim() : ""} close={() => (asks = false)} after={() => go("vms", vm.name)} />{/if}
+{#if asks}<Ask help="concepts#levels" title="{choice.name}?" choices={[choice]} mustType={overwritten ? target.trim() : ""} close={() => (asks = false)} after={() => go("vms", vm.name)} />{/if}
 
 <style>
   fieldset {

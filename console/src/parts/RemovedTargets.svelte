@@ -39,7 +39,13 @@
   </p>
 {/each}
 {#if chosen}
-  <Ask title="Restore {chosen.name}?" choices={[restore(chosen)]} close={() => (chosen = null)} after={changed} />
+  <Ask
+    help="ransomware#after-a-token-was-stolen"
+    title="Restore {chosen.name}?"
+    choices={[restore(chosen)]}
+    close={() => (chosen = null)}
+    after={changed}
+  />
 {/if}
 
 <style>

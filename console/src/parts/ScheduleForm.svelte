@@ -60,8 +60,13 @@
     (query) => ask(api().GET("/v1/schedule-preview", { params: { query } })),
   );
   const shown = <Field extends keyof ScheduleSettings>(field: Field) => own[field] ?? reading.value?.settings[field];
-  const days = $derived(shown("on")?.split(", ").filter((day) => WEEKDAYS.includes(day)) ?? []);
-  const chooseDay = (day: string, isOn: boolean) => (own.on = WEEKDAYS.filter((one) => (one === day ? isOn : days.includes(one))).join(", "));
+  const days = $derived(
+    shown("on")
+      ?.split(", ")
+      .filter((day) => WEEKDAYS.includes(day)) ?? [],
+  );
+  const chooseDay = (day: string, isOn: boolean) =>
+    (own.on = WEEKDAYS.filter((one) => (one === day ? isOn : days.includes(one))).join(", "));
   /** The host takes one rule for the only one. So the others become the person's too. */
   function setRule(changed: (typeof RULES)[number][0], count: number): void {
     for (const [field] of RULES) own[field] = (field === changed ? count : shown(field)) ?? 0;
@@ -74,7 +79,7 @@
   }
 </script>
 
-<Dialog title={old ? `Change ${old.name}` : "Add a schedule"} isDone={done !== null} {close}>
+<Dialog help="schedules" title={old ? `Change ${old.name}` : "Add a schedule"} isDone={done !== null} {close}>
   {#if done}
     {#each done.notes as note (note)}<p role="status">{said(note)}</p>{/each}
   {:else}
@@ -139,7 +144,16 @@
       </datalist>
       {#if work !== "drill"}
         {#each RULES as [field, title] (field)}
-          <label>{title} copies to keep <input type="number" min="0" disabled={shown(field) == null} value={shown(field)} oninput={(event) => setRule(field, event.currentTarget.valueAsNumber || 0)} /></label>
+          <label>
+            {title} copies to keep
+            <input
+              type="number"
+              min="0"
+              disabled={shown(field) == null}
+              value={shown(field)}
+              oninput={(event) => setRule(field, event.currentTarget.valueAsNumber || 0)}
+            />
+          </label>
         {/each}
       {/if}
       <p class="read" aria-live="polite">

@@ -38,7 +38,8 @@
     act: async () => {
       const all = await ask(api().POST("/v1/schedules/{name}/run", named(name)));
       version += 1;
-      if (all.failures.length) throw new Refusal({ error: "refused", message: all.failures.join(". "), hint: "the schedule will try again" });
+      if (all.failures.length)
+        throw new Refusal({ error: "refused", message: all.failures.join(". "), hint: "the schedule will try again" });
       return all;
     },
   });
@@ -84,8 +85,8 @@
 </List>
 <p><Button {off} onclick={() => (edited = "new")}>Add a schedule</Button></p>
 {#if edited}<ScheduleForm old={edited === "new" ? null : edited} saved={() => (version += 1)} close={() => (edited = null)} />{/if}
-{#if started}<Ask title="Run {started.name} now?" choices={[run(started)]} close={() => (started = null)} />{/if}
-{#if removed}<Ask title="Remove {removed}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
+{#if started}<Ask help="schedules#run-now" title="Run {started.name} now?" choices={[run(started)]} close={() => (started = null)} />{/if}
+{#if removed}<Ask help="schedules#retention" title="Remove {removed}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
 
 <style>
   small,

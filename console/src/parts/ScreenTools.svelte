@@ -43,12 +43,14 @@
   <button class="button" onclick={() => (opens = "keys")}>Other keys</button>
   <button class="button" onclick={() => (opens = "text")}>Paste text</button>
   {#if !session.pool}<button class="button" onclick={() => (opens = "cd")}>CD</button>{/if}
-  {#if document.fullscreenEnabled}<button class="button" onclick={toggleFullScreen}>{fullscreenElement ? "Leave full screen" : "Full screen"}</button>{/if}
+  {#if document.fullscreenEnabled}<button class="button" onclick={toggleFullScreen}>
+      {fullscreenElement ? "Leave full screen" : "Full screen"}
+    </button>{/if}
 </div>
 {#if opens === "attention"}
-  <Ask title="Press Ctrl+Alt+Del in {vm.name}?" choices={[attention]} {close} />
+  <Ask help="console#the-guests-screen" title="Press Ctrl+Alt+Del in {vm.name}?" choices={[attention]} {close} />
 {:else if opens === "cd"}
-  <Dialog title="CD of {vm.name}" isDone {close}><Cd {vm} /></Dialog>
+  <Dialog help="hardware#cds-and-booting" title="CD of {vm.name}" isDone {close}><Cd {vm} /></Dialog>
 {:else if opens}
   <Typing {vm} what={opens} {close} />
 {/if}

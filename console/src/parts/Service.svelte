@@ -42,7 +42,7 @@
   {/if}
 </div>
 {#if leavesFor}<Leave host={host.name} purpose={leavesFor} close={() => (leavesFor = null)} />{/if}
-{#if returns}<Ask title="Put {host.name} back into service?" {choices} close={() => (returns = false)} />{/if}
+{#if returns}<Ask help="maintenance#take-a-host-out-of-service" title="Put {host.name} back into service?" {choices} close={() => (returns = false)} />{/if}
 
 <style>
   .state {

@@ -91,7 +91,7 @@
   <Button onclick={clear}>Choose none</Button>
 </div>
 {#if open}
-  <Dialog title="{open} {count(lines.length, 'VM')}" close={() => (open = null)} isDone={isBegun}>
+  <Dialog help="console#what-it-does" title="{open} {count(lines.length, 'VM')}" close={() => (open = null)} isDone={isBegun}>
     {#if isBegun}
       <ul aria-live="polite">
         {#each lines as { vm, attempt } (vm.uuid)}

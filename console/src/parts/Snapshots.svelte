@@ -108,7 +108,7 @@
 {#if chosen}
   {@const { what, snapshot } = chosen}
   {#if what === "clone"}
-    <Dialog title="Make a new VM from {snapshot.name}" isDone={made !== null} close={() => (chosen = null)}>
+    <Dialog help="snapshots" title="Make a new VM from {snapshot.name}" isDone={made !== null} close={() => (chosen = null)}>
       <Form button="Make the VM" send={() => clone(snapshot)}>
         <label>Name of the new VM <input required maxlength="63" bind:value={newVm} /></label>
       </Form>
@@ -119,6 +119,7 @@
     <Export {snapshot} close={() => (chosen = null)} />
   {:else}
     <Ask
+      help="snapshots"
       title={what === "revert" ? `Go back to ${snapshot.name}?` : `Delete ${snapshot.name}?`}
       choices={[what === "revert" ? revert(snapshot) : remove(snapshot)]}
       mustType={what === "delete" ? snapshot.name : ""}

@@ -76,7 +76,7 @@
     </div>
   {/if}
 {/if}
-{#if removed}<Ask title="Remove {removed.name} from {removed.host}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
+{#if removed}<Ask help="storages#more-storages" title="Remove {removed.name} from {removed.host}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
 
 <style>
   h2 {

@@ -22,7 +22,7 @@
   }
 </script>
 
-<Dialog title="{what === 'text' ? 'Type a text' : 'Press keys'} in {vm.name}" {close}>
+<Dialog help="console#the-guests-screen" title="{what === 'text' ? 'Type a text' : 'Press keys'} in {vm.name}" {close}>
   <Form button={what === "text" ? "Type it" : "Press them"} {send}>
     {#if what === "text"}
       <label>
@@ -32,11 +32,15 @@
       </label>
     {:else}
       <label>Keys <input required {list} autocomplete="off" bind:value={entered} /><small>Such as Win+R or Ctrl+Alt+F2</small></label>
-      <datalist id={list}>{#each USUAL_KEYS as keys (keys)}<option value={keys}></option>{/each}</datalist>
+      <datalist id={list}>
+        {#each USUAL_KEYS as keys (keys)}<option value={keys}></option>{/each}
+      </datalist>
     {/if}
     <label>
       Keyboard layout in the guest
-      <select bind:value={layout}>{#each Object.entries(LAYOUTS) as [code, name] (code)}<option value={code}>{name}</option>{/each}</select>
+      <select bind:value={layout}>
+        {#each Object.entries(LAYOUTS) as [code, name] (code)}<option value={code}>{name}</option>{/each}
+      </select>
       <small>Caps Lock must be off there</small>
     </label>
   </Form>

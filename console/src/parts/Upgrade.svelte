@@ -35,7 +35,7 @@
   }
 </script>
 
-<Dialog title="Upgrade the hosts" {close}>
+<Dialog help="upgrade" title="Upgrade the hosts" {close}>
   {#if plan}
     {#each plan.hosts as host, place (host.host)}
       <h3>{place + 1}. {host.host}</h3>

@@ -65,7 +65,7 @@
   <p>All hosts share them. When a host is removed, the pool replaces them automatically.</p>
   <Button danger off={hindrance("administrator")} onclick={() => (asks = true)}>Replace the keys</Button>
 </section>
-{#if asks}<Ask title="Replace the keys of the pool?" choices={[RENEW]} close={() => (asks = false)} />{/if}
+{#if asks}<Ask help="access" title="Replace the keys of the pool?" choices={[RENEW]} close={() => (asks = false)} />{/if}
 
 <style>
   section {

@@ -74,7 +74,7 @@
   <label>Certificate <input type="file" required bind:files={chain} /><small>PEM, followed by those of the authorities that have issued it</small></label>
   <label>Its private key <input type="file" required bind:files={key} /><small>PEM, not encrypted</small></label>
 </Form>
-{#if asks}<Ask title="{CHOICES[asks].name}?" choices={[CHOICES[asks]]} close={() => (asks = null)} after={() => void attempt.make(load)} />{/if}
+{#if asks}<Ask help="access#browsers-and-certificates" title="{CHOICES[asks].name}?" choices={[CHOICES[asks]]} close={() => (asks = null)} after={() => void attempt.make(load)} />{/if}
 
 <style>
   section {

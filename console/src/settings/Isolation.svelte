@@ -35,7 +35,7 @@
     {#if present}<Button danger off={hindrance("administrator")} onclick={() => (chosen = "")}>Stop using it</Button>{/if}
   </div>
 </section>
-{#if chosen !== null}<Ask title="{choice.name}?" choices={[choice]} close={() => (chosen = null)} after={() => (entered = "")} />{/if}
+{#if chosen !== null}<Ask help="two-hosts#two-hosts-without-a-third-machine" title="{choice.name}?" choices={[choice]} close={() => (chosen = null)} after={() => (entered = "")} />{/if}
 
 <style>
   section {

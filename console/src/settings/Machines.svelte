@@ -71,4 +71,4 @@
 </Form>
 {#if servers.length}<QuorumAddress {servers} />{/if}
 <Isolation />
-{#if choice}<Ask title="{choice.name}?" choices={[choice]} close={() => (removed = null)} />{/if}
+{#if choice}<Ask help="repair#when-a-host-is-lost-for-good" title="{choice.name}?" choices={[choice]} close={() => (removed = null)} />{/if}

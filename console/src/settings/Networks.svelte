@@ -82,12 +82,12 @@
   <label>Bridge <input bind:value={bridge} /><small>Name of the Linux bridge on each host. Empty: derived from the name</small></label>
 </Form>
 {#if changed}
-  <Dialog title="Change {changed.before.name}" close={() => (changed = null)}>
+  <Dialog help="networks" title="Change {changed.before.name}" close={() => (changed = null)}>
     <p class="quiet">While VMs that use the network run, the pool refuses each change that would disconnect them.</p>
     <Form button="Save" send={change} off={lacks("administrator")}><UplinkFields bind:fields={changed.fields} /></Form>
   </Dialog>
 {/if}
-{#if removed}<Ask title="Remove {removed.name}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
+{#if removed}<Ask help="networks" title="Remove {removed.name}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
 
 <style>
   p {

@@ -73,13 +73,14 @@
 <p><Button {off} onclick={() => void testAll()}>Send a test to each of them</Button></p>
 <ReceiverForm bind:name bind:fields save={() => save(name, fields)} />
 {#if changed}
-  <Dialog title="Change {changed.name}" close={() => (changed = null)}>
+  <Dialog help="alerts" title="Change {changed.name}" close={() => (changed = null)}>
     <ReceiverForm isKnown bind:name={changed.name} bind:fields={changed.fields} save={change} />
   </Dialog>
 {/if}
 {#if removed}
   {@const name = removed}
   <Ask
+    help="alerts"
     title="Remove {name}?"
     choices={[{ name: "Remove", text: `${name} no longer gets notifications.`, command: `ev notify-remove ${quoted(name)}`, danger: true, act: () => remove(name) }]}
     close={() => (removed = null)}

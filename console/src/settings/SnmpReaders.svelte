@@ -53,4 +53,4 @@
   <label>Version <select bind:value={snmp}><option value="3">SNMP 3, encrypted</option><option value="2c">SNMP 2c, readable by everybody on the way</option></select></label>
   <label>{snmp === "3" ? "Password" : "Community"} <input type="password" autocomplete="new-password" required bind:value={password} /></label>
 </Form>
-{#if removed}<Ask title="Remove {removed}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}
+{#if removed}<Ask help="alerts#snmp-your-monitoring-system-queries-the-hosts" title="Remove {removed}?" choices={[removal(removed)]} close={() => (removed = null)} />{/if}

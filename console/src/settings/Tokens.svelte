@@ -65,6 +65,7 @@
 {#if revoked}
   {@const token = revoked}
   <Ask
+    help="access#programs-and-scripts"
     title="Revoke the token of {token.name || token.id}?"
     choices={[{ name: "Revoke", text: "Programs that use it are refused from now on.", command: `ev token-revoke ${token.id}`, danger: true, act: () => revoke(token.id) }]}
     close={() => (revoked = null)}

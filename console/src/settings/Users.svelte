@@ -100,8 +100,8 @@
   <RoleFields bind:roles />
 </Form>
 {#if changed}
-  <Dialog title="What {changed.name} may do" close={() => (changed = null)}>
+  <Dialog help="access#people" title="What {changed.name} may do" close={() => (changed = null)}>
     <Form button="Save" send={change}><RoleFields bind:roles={changed.roles} /></Form>
   </Dialog>
 {/if}
-{#if asks && choice}<Ask title="{choice.name}?" choices={[choice]} close={() => (asks = null)} />{/if}
+{#if asks && choice}<Ask help="access#people" title="{choice.name}?" choices={[choice]} close={() => (asks = null)} />{/if}

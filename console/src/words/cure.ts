@@ -41,13 +41,14 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "backups-damaged":
     case "backups-not-deleted":
     case "backups-unchecked":
-    case "last-backups-deleted":
     case "backup-target-unconfirmed":
     case "backup-target-removed":
     case "backup-target-local":
     case "backup-target-low":
     case "backup-key-pending":
       return { name: "Look at the targets", address: pageOf("backups", "targets") };
+    case "last-backups-deleted":
+      return { name: "Look at the backups", address: pageOf("backups") };
     case "storage-low": {
       // The VM whose snapshot takes the most space there.
       const [largest] = Array.isArray(details.snapshots) ? (details.snapshots as { vm: string }[]) : [];

@@ -1,6 +1,7 @@
 // What the search over everything finds, and what of it comes first.
 import { choosing, pageOf, POOLS } from "../address";
-import type { Event, Job, PoolObject, Vm } from "../api/types";
+import type { Event, Host, Job, PoolObject, Vm } from "../api/types";
+import { titleOf, type Section } from "../manual/sections";
 import { PAGES, SETTINGS } from "../places";
 import { matches } from "./matches";
 import { power } from "./vm";
@@ -28,6 +29,15 @@ export function pages(): Find[] {
     ...PAGES.map(({ name, path }) => page(name, path ? pageOf(path) : pageOf())),
     page("Create a VM", pageOf("new")),
     ...Object.entries(SETTINGS).map(([path, name]) => page(name, pageOf("settings", path))),
+    ...[
+      page("Upgrade the hosts, install updates", pageOf("hosts")),
+      page("Reboot a host, or take it out of service for maintenance", pageOf("hosts")),
+      page("Import a VM or a disk image", choosing(pageOf("new"), { from: "image" })),
+      page("Restore a VM or a file from a backup", pageOf("backups")),
+      page("Add or check backup targets", pageOf("backups", "targets")),
+      page("Add or run schedules", pageOf("backups", "schedules")),
+      page("Plan drills, or read their reports", pageOf("backups", "drills")),
+    ].map((one) => ({ ...one, kind: "Action" })),
     page("Second factor", pageOf("account")),
     page("All pools", POOLS),
   ];
@@ -54,9 +64,25 @@ export function ofVm(vm: Vm): Find[] {
     action(vm.level ? `Change the protection of ${name}` : `Protect ${name}`, "", "protect"),
     ...(vm.level ? [action(`Compare the replicas of ${name}`, "compare", "hardware")] : []),
     action(`Take a snapshot of ${name}`, "", "snapshots"),
+    action(`Back up or restore ${name}`, "", "backups"),
+    action(`Add a disk to ${name}`, "disk", "hardware"),
+    action(`Change the memory, processors or name of ${name}`, "size", "hardware"),
     action(`Change the CD of ${name}`, "cd", "hardware"),
     ...(isOff ? [action(`Delete ${name}`, "delete", "hardware")] : []),
   ];
+}
+
+/** Those of guests and hosts. */
+export function addresses(vms: readonly Vm[], hosts: readonly Host[]): Find[] {
+  const ofGuest = (vm: Vm) => [...(vm.inside?.addresses ?? []), ...vm.nics.map((nic) => nic.mac)];
+  return [
+    ...vms.flatMap((vm) => ofGuest(vm).map((address) => find(address, `Address of ${vm.name}`, () => pageOf("vms", vm.name)))),
+    ...hosts.map((host) => find(host.api_address ?? "", `Address of ${host.name}`, () => pageOf("hosts", host.name))),
+  ];
+}
+
+export function ofManual(sections: readonly Section[]): Find[] {
+  return sections.filter(({ id }) => id.includes("/user/")).map((section) => ({ name: titleOf(section), kind: "Manual", address: section.id }));
 }
 
 export function ofPast(events: readonly Event[], jobs: readonly Job[]): Find[] {
