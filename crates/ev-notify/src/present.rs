@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use ev_api::vm::{DesiredState, Health, PowerState, VmView};
-use ev_core::pool::{Causes, Event, EventKind, PoolState, Severity};
+use ev_core::pool::{Alert, Causes, Event, EventKind, PoolState, Severity};
 
 /// More VMs are counted instead of named.
 const NAMES_MAX: usize = 3;
@@ -46,6 +46,8 @@ pub(crate) struct Cause {
     pub is_news: bool,
     text: String,
     action: String,
+    /// A line with the address of its section in the manual, or nothing.
+    help: String,
 }
 
 /// The causes that a message is about, all critical ones, and the state of the VMs.
@@ -72,7 +74,14 @@ impl Present {
             let text = if has_title { story.message } else { format!("{}: {}", story.title, story.message) };
             let is_shown = story.consequence_of.is_none() && (is_news || alert.severity == Severity::Error);
             let (title, action) = (story.title, story.action);
-            is_shown.then_some(Cause { title, severity: alert.severity, is_news, text, action })
+            is_shown.then_some(Cause {
+                title,
+                severity: alert.severity,
+                is_news,
+                text,
+                action,
+                help: help(state, alert).unwrap_or_default(),
+            })
         });
         let mut causes: Vec<Cause> = causes.collect();
         causes.sort_by_key(|cause| Reverse((cause.severity, cause.is_news)));
@@ -81,20 +90,29 @@ impl Present {
 
     /// Causes with the same advice stand together, above that advice.
     pub fn text(&self) -> String {
-        let mut groups: Vec<(String, &str)> = Vec::new();
+        let mut groups: Vec<(String, &Cause)> = Vec::new();
         for cause in self.causes.iter().take(CAUSES_MAX) {
-            match groups.iter_mut().find(|(_, action)| *action == cause.action) {
+            match groups.iter_mut().find(|(_, first)| first.action == cause.action) {
                 Some((texts, _)) => *texts += &format!("\n{}", cause.text),
-                None => groups.push((cause.text.clone(), &cause.action)),
+                None => groups.push((cause.text.clone(), cause)),
             }
         }
-        let mut text =
-            groups.iter().fold(String::new(), |all, (texts, action)| all + texts + "\nTo do: " + action + "\n\n");
+        let mut text = groups.iter().fold(String::new(), |all, (texts, first)| {
+            all + texts + "\nTo do: " + &first.action + "\n" + &first.help + "\n"
+        });
         if self.causes.len() > CAUSES_MAX {
             text += &format!("There are {} more alerts.\n\n", self.causes.len() - CAUSES_MAX);
         }
         format!("Now: {text}{}\n\n", self.vms)
     }
+}
+
+/// Names a host that no alert is about, if there is one.
+fn help(state: &PoolState, alert: &Alert) -> Option<String> {
+    let worst = |name: &str| state.alerts.values().filter(|one| one.object == name).map(|one| one.severity).max();
+    let host = state.hosts().min_by_key(|host| worst(&host.name))?.api?;
+    let kind = serde_json::to_value(&alert.kind).ok()?;
+    Some(format!("Help: https://{host}{}#{}\n", ev_api::event::ALERTS_PAGE, kind["kind"].as_str()?))
 }
 
 fn sentence(guests: &[Guest]) -> String {
@@ -149,6 +167,7 @@ mod tests {
             is_news: true,
             text: text.to_owned(),
             action: action.to_owned(),
+            help: String::new(),
         };
         let causes = [("a waits", "make room"), ("h2 is hot", "cool it"), ("b waits", "make room")].map(cause).into();
         let text = Present { causes, vms: "a and b are paused.".to_owned() }.text();

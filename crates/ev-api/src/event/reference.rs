@@ -72,6 +72,29 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
     (alert, object)
 }
 
+/// The page that explains the subject of an alert.
+fn page_of(kind: &str) -> &'static str {
+    let pages = [
+        ("ransomware", "unconfirmed removed pending last-backups"),
+        ("backups", "backup"),
+        ("schedules", "schedule"),
+        ("snapshots", "snapshot"),
+        ("drill", "drill"),
+        ("two-hosts", "quorum vote"),
+        ("networks", "network link firewall"),
+        ("storages", "storage drive"),
+        ("repair", "disk replica"),
+        ("maintenance", "service"),
+        ("upgrade", "upgrade machine-type"),
+        ("access", "certificate secret"),
+        ("alerts", "receiver"),
+    ];
+    pages
+        .iter()
+        .find(|(_, words)| words.split(' ').any(|word| kind.contains(word)))
+        .map_or("troubleshooting", |(page, _)| page)
+}
+
 #[test]
 fn the_reference_has_each_kind_of_alert() {
     let (mut table, mut sections) = ("| kind | severity | title |\n|---|---|---|\n".to_owned(), String::new());
@@ -92,6 +115,7 @@ fn the_reference_has_each_kind_of_alert() {
         };
         let _ = writeln!(table, "| [{kind}](#{kind}) | {severity} | {} |", alert.title(object));
         let _ = write!(sections, "\n## {kind}\n\n- Message: {alert}\n- What to do: {}\n", alert.action(object));
+        let _ = writeln!(sections, "- Read more: [{0}](../user/{0}.md)", page_of(&kind));
     }
     ev_testkit::assert_reference("reference/alerts.md", "alerts", &(table + &sections));
 }

@@ -16,7 +16,10 @@ pub fn alert_table(alerts: &[AlertView], all: bool) -> String {
     let mut shown = if all { alerts.iter().collect() } else { AlertView::causes(alerts) };
     shown.sort_by_key(|alert| (std::cmp::Reverse(alert.severity), alert.since));
     let rows = shown.iter().map(|alert| {
-        let text = format!("{}\nTo do: {}", alert.lines().join("\n"), alert.action);
+        let help =
+            alert.kind.as_ref().map(|kind| format!("\nHelp on each host: {}#{kind}", ev_api::event::ALERTS_PAGE));
+        let help = help.unwrap_or_default();
+        let text = format!("{}\nTo do: {}{help}", alert.lines().join("\n"), alert.action);
         [time(alert.since), super::pool::severity(alert.severity), alert.object.clone(), text]
     });
     table(["SINCE", "SEVERITY", "OBJECT", "ALERT"], rows)
