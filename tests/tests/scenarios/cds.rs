@@ -23,6 +23,7 @@ impl Cd {
         let mut bytes = vec![0; usize::from(mib) << 20];
         fastrand::Rng::with_seed(mib.into()).fill(&mut bytes);
         bytes[16 * 2048..][..6].copy_from_slice(b"\x01CD001");
+        bytes[16 * 2048 + 80..][..4].copy_from_slice(&(u32::from(mib) * 512).to_le_bytes());
         let path = lab.outside("cds").join(format!("{mib}.iso")).display().to_string();
         std::fs::write(&path, bytes).unwrap();
         let printed = Command::new("md5sum").arg(&path).output().unwrap().stdout;

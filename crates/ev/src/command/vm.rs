@@ -110,12 +110,14 @@ async fn given_file(client: &Client, format: Format, path: Option<&Path>) -> Res
 /// Uploads the file to the pool's library unless the pool has it already.
 async fn library_file(client: &Client, format: Format, path: &Path) -> Result<LibraryView, Failure> {
     let hash = hash_file(path).map_err(|error| unreadable(path, &error))?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     match client.ask(ShowLibraryFile { hash: hash.clone() }).await {
+        // A file that no VM uses has no name in the pool.
+        Ok(file) if file.name == hash => return Ok(LibraryView { name, ..file }),
         Ok(file) => return Ok(file),
         Err(ClientError::Api(error)) if error.error == ErrorCode::NotFound => {}
         Err(error) => return Err(error.into()),
     }
-    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let rest = |offset| {
         let file = LibraryUpload { name: name.clone(), offset };
         UploadLibraryFile { hash: hash.clone(), file }
