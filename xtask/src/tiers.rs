@@ -66,7 +66,9 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|packages|setup|upgrades)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 38] = [
+const SLOW_TESTS: [&str; 40] = [
+    "a_small_file_needs_under_a_tenth_of_a_disk_with_4_gib",
+    "the_drives_of_windows_are_browsed_beside_a_damaged_file_system",
     "debians_shim_starts_with_each_signature_alone_and_an_old_vm_learns_the_new_one",
     "only_the_new_key_opens_the_target_although_its_replacement_is_cut_off_and_repeated",
     "the_cache_hides_no_loss_from_a_restore_a_proof_or_a_new_backup",

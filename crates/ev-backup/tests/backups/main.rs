@@ -4,6 +4,7 @@ mod bad_files;
 mod distance;
 mod each_file;
 mod faults;
+mod files;
 mod keys;
 mod locks;
 mod place;

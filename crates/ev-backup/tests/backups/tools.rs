@@ -1,4 +1,4 @@
-//! Uses real servers on loopback as targets, and guestfish for single files.
+//! Uses real servers on loopback as targets.
 
 mod confinement;
 mod identity;
@@ -130,40 +130,5 @@ fn an_append_only_rest_server_keeps_all_and_no_backup_builds_on_its_damage() {
         shell("cp --reflink=always copy-0 disk");
         assert!(place.store().and_then(|_| place.restore(2)).err().is_none_or(|why| why.text.contains("new target")));
         assert_eq!(place.list().len(), place.ids.len());
-    });
-}
-
-#[test]
-fn files_and_folders_of_a_guest_are_extracted() {
-    with_place(|mut place| {
-        // guestfish boots the host's kernel, and a machine for tests may have none on its disk.
-        shell(&format!(
-            "cp -r '{0}/lib' .; mount --bind lib/modules /lib/modules; mount --bind '{0}/boot' /boot; depmod $(ls lib/modules)",
-            unpacked("guests/kernel")
-        ));
-        shell(
-            "mkdir -p scratch out guest/etc guest/bin guest/srv/data; cd guest; echo '/dev/sda / ext4 rw 0 0' >etc/fstab; \
-             echo one >'etc/ä \"b\" | c'; chown 7:8 etc/*c; echo two >srv/data/a; ln srv/data/a srv/b; ln -s b srv/c; \
-             chmod 6755 etc/*c srv/b; \
-             truncate -s 32M ../disk; mkfs.ext4 -q -d . ../disk",
-        );
-        place.run(Work::Open { create: true }).unwrap();
-        place.store().unwrap();
-        let extract = |file_system: Option<&str>, paths: &[&str]| {
-            place.run(Work::Extract {
-                id: place.ids[0].clone(),
-                disks: vec!["disk-0".to_owned()],
-                file_system: file_system.map(str::to_owned),
-                paths: paths.iter().map(|path| (*path).to_owned()).collect(),
-                scratch: path("scratch"),
-                uid: 61_234,
-                has_kvm: false,
-                into: path("files.tar"),
-            })
-        };
-        assert!(extract(Some("/dev/sda"), &["/absent"]).unwrap_err().text.contains("/absent: No such file"));
-        extract(None, &["/etc/ä \"b\" | c", "/srv/"]).unwrap();
-        shell("tar -C out -xf files.tar; diff -r guest/srv out/srv; rmdir scratch");
-        assert_eq!(shell("cat out/etc/*; stat -c %u:%g:%a out/etc/* out/srv/b"), "one\n7:8:755\n0:0:755");
     });
 }
