@@ -18,6 +18,7 @@ mod exports;
 mod firmware;
 mod follow;
 mod full_disks;
+mod generations;
 mod growth;
 mod guards;
 mod guest_agent;

@@ -196,6 +196,22 @@ fn a_smaller_retention_waits_for_the_next_run_and_a_new_schedule_inherits_nothin
 }
 
 #[test]
+fn a_kept_backup_neither_expires_nor_leaves_and_has_a_grace_period_after_its_release() {
+    use crate::pool::{BackupChange, Refusal};
+    let mut bench = Bench::new(plan(Work::Backup { target: "nas".to_owned(), no_freeze: false }, 1));
+    let Made::Backup(id) = bench.run(START_MS, true) else { panic!() };
+    let change = |change| Command::Backups { target: "nas".to_owned(), change: Box::new(change) };
+    bench.0.must(change(BackupChange::Keep { id: id.clone(), is_kept: true }));
+    bench.run(START_MS + 60 * MINUTE_MS, true);
+    assert_eq!(bench.expired(), []);
+    let leave = change(BackupChange::Leave { ids: vec![id.clone()], force: true });
+    assert!(matches!(bench.0.must_refuse(leave), Refusal::BackupKept(_)));
+    bench.0.must(change(BackupChange::Keep { id: id.clone(), is_kept: false }));
+    assert!(bench.0.schedules["hourly"].shielded.contains(&id));
+    assert_eq!(bench.expired(), [Made::Backup(id)]);
+}
+
+#[test]
 fn a_full_storage_costs_the_oldest_scheduled_snapshots_one_by_one_but_not_the_newest() {
     let mut bench = Bench::new(plan(SNAPSHOTS, 5));
     bench.snapshot(START_MS - HOUR_MS, true);
