@@ -22,7 +22,7 @@ const OF_LAB: [&str; 10] = [
     "xfsprogs",
 ];
 /// Packages with which the other guests are made and checked.
-const OF_GUESTS: [&str; 10] = [
+const OF_GUESTS: [&str; 11] = [
     "cpio",
     "dosfstools",
     "fdisk",
@@ -32,6 +32,7 @@ const OF_GUESTS: [&str; 10] = [
     "postgresql-15",
     "syslinux",
     "syslinux-common",
+    "xorriso",
     "zstd",
 ];
 /// Packages that only tests and benchmarks use.

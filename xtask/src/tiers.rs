@@ -63,7 +63,7 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 
 /// Selects the scenarios that run only with `--long`. Some have as many VMs as the machine can bear, and measure what the product
 /// costs. Some install the packages, and some take many snapshots or backups.
-const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|packages|setup|upgrades)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
+const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|packages|setup|upgrades|week)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
 const SLOW_TESTS: [&str; 40] = [
@@ -194,6 +194,7 @@ mod tests {
             "ev-backup/tests/backups/distance.rs",
             "ev-backup/tests/backups/each_file.rs",
             "ev-backup/tests/backups/faults.rs",
+            "ev-backup/tests/backups/files.rs",
             "ev-backup/tests/backups/keys.rs",
             "ev-backup/tests/backups/locks.rs",
             "ev-backup/tests/backups/plain_restic.rs",
@@ -202,6 +203,7 @@ mod tests {
             "ev-backup/tests/backups/tools.rs",
             "ev-vm/tests/checkpoint.rs",
             "ev-vm/tests/clock.rs",
+            "ev-vm/tests/secure_boot.rs",
             "evd/tests/load.rs",
             "evd/tests/console.rs",
             "ev-sim/tests/isolation.rs",

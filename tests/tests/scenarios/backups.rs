@@ -37,6 +37,16 @@ fn add_target(pool: Pool<'_>, folder: &Path) {
     std::fs::write(folder.join("key"), format!("\u{feff}{key}\r\n")).expect("it is written");
 }
 
+/// guestfish boots the host's kernel, and a machine for tests may have none on its disk. Only `evd` sees these mounts.
+pub fn lend_kernel(lab: &TestLab, host: &str) {
+    let evd = lab.processes(host).unwrap().into_iter().find(|process| process.program == "evd").unwrap();
+    let script = r#"mount -t tmpfs modules /lib/modules; cp -r "$0"/lib/modules/* /lib/modules
+        mount --bind "$0/boot" /boot; depmod $(ls /lib/modules)"#;
+    let mut command = std::process::Command::new("nsenter");
+    command.args(["--mount", "--target", &evd.pid.to_string(), "sh", "-ec", script]);
+    assert!(command.arg(ev_tests::programs().with_file_name("guests/kernel")).status().unwrap().success());
+}
+
 fn listed(pool: Pool<'_>) -> Vec<BackupView> {
     pool.json("h1", &["backup-list"])
 }
@@ -259,6 +269,7 @@ fn a_person_backs_a_vm_up_and_restores_it_in_the_console() {
     let made = std::process::Command::new("mkfs.ext4").args(["-q", "-d", text(&files), text(&image), "16M"]).status();
     assert!(made.expect("mkfs.ext4 is installed").success());
     pool.ok("h1", &["vm-import", "tiny", text(&image)]);
+    ["h1", "h2"].into_iter().for_each(|host| lend_kernel(&lab, host));
     use_console(&lab, "q1", pool, "anna", "backups.js", text(&lab.outside("backups")));
     assert_ne!(pool.vm("h1", "copy").uuid, pool.vm("h1", "tiny").uuid);
 }

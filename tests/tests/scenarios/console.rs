@@ -121,6 +121,14 @@ fn a_person_protects_snapshots_exports_and_moves_a_vm_and_its_consoles_follow_it
 }
 
 #[test]
+fn the_manual_needs_no_sign_in_and_the_console_leads_to_its_sections() {
+    let lab = TestLab::up(1, 0);
+    let pool = Pool::create(&lab);
+    pool.ok("h1", &["backup-target-add", "nas", &lab.outside("backups").display().to_string()]);
+    use_console(&lab, "h1", pool, "anna+vms@example.org", "manual.js", "");
+}
+
+#[test]
 fn each_form_shows_the_reason_of_its_failed_job() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::create(&lab);

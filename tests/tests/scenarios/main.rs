@@ -63,3 +63,4 @@ mod storages;
 mod tpm;
 mod upgrades;
 mod voters;
+mod week;

@@ -5,6 +5,7 @@ mod cache;
 mod cloud;
 pub mod cpio;
 pub mod debian;
+mod debian_cd;
 mod disk;
 mod installer;
 pub mod kernel;
@@ -31,7 +32,8 @@ pub fn make() -> Result<()> {
     tiny::ensure_for_pc()?;
     cloud::ensure()?;
     share_servers::ensure()?;
-    make_debian()
+    make_debian()?;
+    debian_cd::ensure()
 }
 
 /// Makes the tiny guest alone.

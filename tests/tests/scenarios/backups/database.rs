@@ -3,19 +3,9 @@
 use std::process::Command;
 
 use ev_api::drill::{DrillReport, DrillVerdict};
-use ev_tests::{DebianGuest, Load, Pool, Postgres, System, TestLab, eventually, programs};
+use ev_tests::{DebianGuest, Load, Pool, Postgres, System, TestLab, eventually};
 
-use super::{LIMIT, add_target, back_up, text};
-
-/// guestfish boots the host's kernel, and a machine for tests may have none on its disk. Only `evd` sees these mounts.
-fn lend_kernel(lab: &TestLab, host: &str) {
-    let evd = lab.processes(host).unwrap().into_iter().find(|process| process.program == "evd").unwrap();
-    let script = r#"mount -t tmpfs modules /lib/modules; cp -r "$0"/lib/modules/* /lib/modules
-        mount --bind "$0/boot" /boot; depmod $(ls /lib/modules)"#;
-    let mut command = Command::new("nsenter");
-    command.args(["--mount", "--target", &evd.pid.to_string(), "sh", "-ec", script]);
-    assert!(command.arg(programs().with_file_name("guests/kernel")).status().unwrap().success());
-}
+use super::{LIMIT, add_target, back_up, lend_kernel, text};
 
 #[test]
 fn the_backup_of_a_database_at_level_3_has_its_files_and_boots_in_a_scheduled_drill() {
