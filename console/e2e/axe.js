@@ -6,6 +6,9 @@ import { pages, SLOW } from "./pages.js";
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const pictures = process.env.EVENKEEL_SCREENSHOTS;
 
+/** With EVENKEEL_WRITE_REFERENCE, these states replace their pictures in the manual. */
+const IN_MANUAL = { "the backups of a VM": "backups", "the files of a backup": "files", schedules: "schedules", "report of a drill": "drill" };
+
 /** A phone and a desk, dark and light. The last one is that of a new page. */
 const LOOKS = [[390, "dark"], [390, "light"], [1280, "dark"], [1280, "light"]];
 
@@ -23,6 +26,9 @@ async function show(page, [width, colorScheme]) {
 
 async function named(page, name, [width, colorScheme]) {
   if (pictures) await page.screenshot({ path: `${pictures}/${name.replaceAll(/\W+/g, "-")}-${width}-${colorScheme}.png` });
+  if (process.env.EVENKEEL_WRITE_REFERENCE && IN_MANUAL[name] && width === 1280 && colorScheme === "light") {
+    await page.screenshot({ path: `../../docs/user/pictures/${IN_MANUAL[name]}.webp`, type: "webp" });
+  }
   return (await findings(page)).map((text) => `${name}, ${width} px, ${colorScheme}: ${text}`);
 }
 
