@@ -156,9 +156,6 @@ pub struct Backup {
     /// It has left the list that people see, but the target still has it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted: Option<Deletion>,
-    /// A person keeps it from retention and from deletion.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_kept: bool,
 }
 
 /// How this pool made a backup.
@@ -188,7 +185,6 @@ impl Backup {
             number: 0,
             pool: None,
             deleted: None,
-            is_kept: false,
         }
     }
 
@@ -361,7 +357,7 @@ impl PoolState {
             if let Some(job) = self.job_that_reads(id) {
                 return Err(Refusal::BackupInUse(job));
             }
-            if backup.is_kept {
+            if self.kept_backups.contains(id) {
                 return Err(Refusal::BackupKept(id.short().to_owned()));
             }
             let replaces = |(id, other): (&BackupId, &Backup)| {

@@ -46,6 +46,7 @@ impl Notes {
 impl PoolState {
     /// Also drops the notes of objects that are gone.
     pub(super) fn set_note(&mut self, of: Noted, text: String) -> Result<Outcome, Refusal> {
+        let can_return = !self.guard.removed.is_empty() || !self.are_backups_known();
         let Notes { vms, snapshots, backups } = &mut self.notes;
         match of {
             Noted::Vm(id) if self.vms.contains_key(&id) => vms.insert(id, text),
@@ -57,7 +58,7 @@ impl PoolState {
         };
         vms.retain(|id, text| !text.is_empty() && (self.vms.contains_key(id) || self.deleted.contains_key(id)));
         snapshots.retain(|id, text| !text.is_empty() && self.snapshots.contains_key(id));
-        backups.retain(|id, text| !text.is_empty() && self.backups.contains_key(id));
+        backups.retain(|id, text| !text.is_empty() && (can_return || self.backups.contains_key(id)));
         Ok(Outcome::Done)
     }
 }

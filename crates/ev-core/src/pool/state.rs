@@ -161,6 +161,9 @@ pub struct PoolState {
     pub drills: Drills,
     #[serde(default, skip_serializing_if = "super::Notes::is_empty")]
     pub notes: super::Notes,
+    /// People keep these from retention and from deletion. A mark outlasts the removal of the target, which can return.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub kept_backups: BTreeSet<super::BackupId>,
 }
 
 /// The pool itself.

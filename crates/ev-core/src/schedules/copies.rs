@@ -50,7 +50,7 @@ impl Schedule {
         });
         let is_free = |made: &Made| match made {
             Made::Snapshot(id) => state.check_unused(*id).is_ok(),
-            Made::Backup(id) => state.job_that_reads(id).is_none() && !state.backups[id].is_kept,
+            Made::Backup(id) => state.job_that_reads(id).is_none() && !state.kept_backups.contains(id),
         };
         others.map(|(_, made)| made.clone()).filter(is_free).collect()
     }

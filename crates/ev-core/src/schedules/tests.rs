@@ -203,6 +203,10 @@ fn a_kept_backup_neither_expires_nor_leaves_and_has_a_grace_period_after_its_rel
     let change = |change| Command::Backups { target: "nas".to_owned(), change: Box::new(change) };
     bench.0.must(change(BackupChange::Keep { id: id.clone(), is_kept: true }));
     bench.run(START_MS + 60 * MINUTE_MS, true);
+    // A target that was removed and has returned lists the backup without its schedule.
+    let old = bench.0.backups.remove(&id).unwrap();
+    let found = crate::pool::Backup::found(old.vm, old.vm_name, old.target, old.unix_ms);
+    bench.0.must(change(BackupChange::Found { backups: vec![(id.clone(), found)] }));
     assert_eq!(bench.expired(), []);
     let leave = change(BackupChange::Leave { ids: vec![id.clone()], force: true });
     assert!(matches!(bench.0.must_refuse(leave), Refusal::BackupKept(_)));

@@ -80,7 +80,7 @@ pub fn list(call: &Call) -> Vec<BackupView> {
         damaged: backup.is_leaving.then(|| "its deletion has begun".to_owned()).or_else(|| backup.damaged.clone()),
         pool: backup.pool.clone(),
         note: state.notes.of(&Noted::Backup(id.clone())),
-        is_kept: backup.is_kept,
+        is_kept: state.kept_backups.contains(id),
         read_bytes: backup.run.map(|run| run.read_bytes),
         sent_bytes: backup.run.map(|run| run.sent_bytes),
     };

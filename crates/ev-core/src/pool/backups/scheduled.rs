@@ -38,13 +38,18 @@ impl Schedule {
 
 impl PoolState {
     pub(super) fn keep_backup(&mut self, id: BackupId, is_kept: bool) -> Result<(), Refusal> {
-        let Some(backup) = self.backups.get_mut(&id).filter(|one| !one.is_leaving && one.deleted.is_none()) else {
+        let Some(backup) = self.backups.get(&id).filter(|one| !one.is_leaving && one.deleted.is_none()) else {
             return Err(Refusal::NoSuchBackup(id.short().to_owned()));
         };
-        backup.is_kept = is_kept;
-        // A thief can release it. So it gets a grace period when it expires.
-        if let Some(schedule) = backup.schedule.as_ref().and_then(|name| self.schedules.get_mut(name)) {
-            schedule.shielded.insert(id);
+        if is_kept {
+            self.kept_backups.insert(id);
+        } else if self.kept_backups.remove(&id) {
+            // A thief can release it. So it gets a grace period when it expires.
+            for (name, schedule) in &mut self.schedules {
+                if backup.schedule.as_ref() == Some(name) || schedule.backups().any(|own| *own == id) {
+                    schedule.shielded.insert(id.clone());
+                }
+            }
         }
         Ok(())
     }
