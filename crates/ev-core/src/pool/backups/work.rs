@@ -173,6 +173,7 @@ impl PoolState {
     ) -> Result<Snapshot, Refusal> {
         let known = self.vms.get(&vm).ok_or(Refusal::NoSuchVm)?;
         let mut config = known.config.clone();
+        config.devices.certificates_2023 = then.devices.certificates_2023;
         let mut fits = config.all_disks().map(|(place, _)| place).eq(then.all_disks().map(|(place, _)| place));
         for (now, (_, then)) in config.disks.iter_mut().chain(&mut config.firmware_disk).zip(then.all_disks()) {
             fits &= now.size_bytes >= then.size_bytes;

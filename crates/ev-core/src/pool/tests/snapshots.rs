@@ -529,6 +529,11 @@ fn a_return_changes_the_generation_id_and_takes_back_the_certificates_of_2023() 
     state.start(1, H1, true);
     let new = state.vm(1).config.devices.clone();
     assert!(new.generation_seed.is_some() && new.generation_seed != old.generation_seed && !new.certificates_2023);
+    let mut then = state.vm(1).config.clone();
+    then.devices.certificates_2023 = true;
+    assert!(
+        state.snapshot_of_backup((vm_id(1), H1), String::new(), 0, &then).unwrap().config.devices.certificates_2023
+    );
     state.start(1, H1, true);
     assert_eq!(state.vm(1).config.devices, new);
 }
