@@ -9,7 +9,6 @@ use std::io::{self, Cursor, Write};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
-use yaml_rust2::parser::{Event, Parser};
 
 pub use keys::public_keys;
 
@@ -20,6 +19,8 @@ use crate::{ArchiveError, ImageError, ImportedImage, Source, tar_list};
 pub const FILE_BYTES_MAX: usize = 256 << 10;
 /// Size of the disk. Each file fits, also if its decoding makes it three times as long.
 pub const DISK_BYTES: u64 = 4 << 20;
+/// YAML with more brackets is not checked. The parser's time grows with the square of their depth.
+const BRACKETS_MAX: usize = 2_000;
 const USER_DATA: &str = "user-data";
 const META_DATA: &str = "meta-data";
 const NETWORK_CONFIG: &str = "network-config";
@@ -46,7 +47,7 @@ pub enum SeedError {
     NoPrefix(String),
     #[error("no machine in that network can have the address {0}")]
     ReservedAddress(String),
-    #[error("{0} can't be the router of {1}: give another address of the same network")]
+    #[error("{0} can't be the router of {1}: give another address of the same network, or the prefix /32")]
     UnreachableRouter(String, String),
 }
 
@@ -128,12 +129,14 @@ pub fn user_data(bytes: &[u8]) -> Result<String, SeedError> {
     if beginnings.iter().any(|beginning| first.starts_with(beginning)) { Ok(text) } else { Err(SeedError::NoUserData) }
 }
 
-/// Only follows the syntax, so aliases are not expanded.
+/// The parser is a port of libyaml, which reads the same dialect as cloud-init. Aliases are not expanded.
 fn check_yaml(text: &str) -> Result<(), SeedError> {
-    let mut parser = Parser::new_from_str(text);
-    let mut next = || parser.next_token().map(|(event, _)| event).map_err(|error| SeedError::NoYaml(error.to_string()));
-    while next()? != Event::StreamEnd {}
-    Ok(())
+    if text.matches(['[', '{']).count() > BRACKETS_MAX {
+        return Ok(());
+    }
+    serde_norway::from_str::<serde::de::IgnoredAny>(text)
+        .map(drop)
+        .map_err(|error| SeedError::NoYaml(error.to_string()))
 }
 
 /// A file of an archive as the disk gets it. The console sends keys and addresses as the person has typed them.
@@ -252,11 +255,14 @@ mod tests {
 
     #[test]
     fn settings_that_would_leave_a_guest_without_a_way_in_are_refused() {
-        for yaml in ["users:\n\t- name: anna\n", "a: [b\n", "a: b\n c: d\n"] {
+        for yaml in ["users:\n\t- name: anna\n", "a: [b\n", "a: 1\n---\nb: 2", "a: b\n c: d\n"] {
             assert!(
                 matches!(user_data(format!("#cloud-config\n{yaml}").as_bytes()), Err(SeedError::NoYaml(_))),
                 "{yaml}"
             );
+        }
+        for yaml in ["", "packages: [\n\"a\",\n\"b\"\n]", "a: \"x\"#c", "a: !!binary YQ==\nb: &c [1]\nd: *c"] {
+            user_data(format!("#cloud-config\n{yaml}").as_bytes()).unwrap();
         }
         let read = |[address, gateway, servers]: [&str; 3]| {
             let (gateway, name_servers) = (Some(gateway.into()), vec![servers.into()]);
@@ -266,6 +272,7 @@ mod tests {
         let clean = read(["10.0.3.4/24", "10.0.3.1", "10.0.3.1 10.0.3.2"]).unwrap();
         assert_eq!(read([" 10.0.3.4 / 255.255.255.0", "10.0.3.1 ", "10.0.3.1; 10.0.3.2;"]).unwrap(), clean);
         assert!(read(["2001:db8::7/64", "fe80::1", ""]).is_ok() && read(["10.0.3.0/32", "10.9.9.9", ""]).is_ok());
+        assert!(read(["192.0.2.9/29", "198.51.100.1", ""]).is_ok());
         for address in
             ["10.0.3.400/24", "10.0.3.4", "10.0.3.4/33", "10.0.3.255/24", "10.0.3.0/24", "10.0.3.1/24", "10.0.4.4/24"]
         {

@@ -40,8 +40,9 @@ impl Address {
         let gateway = self.gateway.as_deref().map(address).transpose()?;
         if let Some(router) = gateway {
             check_usable(router, own)?;
-            // Hosters give single addresses, and a router of IPv6 often has a link-local one.
-            let is_near = own.contains(&router) || own.prefix_len() == own.max_prefix_len() || router.is_ipv6();
+            // Hosters give single addresses, and routers outside of a public network.
+            let is_private = matches!(own.addr(), IpAddr::V4(own) if own.is_private());
+            let is_near = own.contains(&router) || own.prefix_len() == own.max_prefix_len() || !is_private;
             if !is_near || router == own.addr() || router.is_ipv4() != own.addr().is_ipv4() {
                 return Err(SeedError::UnreachableRouter(router.to_string(), own.to_string()));
             }
