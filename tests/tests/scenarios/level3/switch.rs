@@ -12,7 +12,8 @@ fn a_switch_is_not_noticed_and_the_host_that_was_left_is_the_standby() {
     let boot_id = system.boot_id();
     for (from, to) in [("h1", "h2"), ("h2", "h1")] {
         stream.take_longest_gap();
-        system.pool.ok(from, &["vm-switch", system.vm, "--wait"]);
+        let said = system.pool.ok(from, &["vm-switch", system.vm, "--wait"]);
+        assert!(said.contains("a blackout of at most"), "{said}");
         system.goes_on(&stream);
         let blackout = stream.take_longest_gap();
         println!("{from} to {to}: {blackout:?}");

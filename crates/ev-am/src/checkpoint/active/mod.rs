@@ -110,7 +110,7 @@ impl Active {
     /// Begins, off. For a guest that was taken up, output must be held already.
     pub fn start(spec: ActiveSpec, notices: mpsc::Sender<ActiveNotice>) -> Self {
         let (orders, queue) = mpsc::channel(QUEUE_MAX);
-        let report = Arc::new(Mutex::new(first_report()));
+        let report = Arc::new(Mutex::new(first_report(spec.blackout)));
         let troubles = Troubles::default();
         let task = tokio::spawn(driver::task(spec, queue, notices, Arc::clone(&report), troubles.clone()));
         Self { orders, report, troubles, task }
@@ -172,6 +172,8 @@ impl Drop for Active {
     }
 }
 
-fn first_report() -> Level3Report {
-    Level3Report::new(Level3State::Simplex(Obstacle::Preparing.to_string()))
+/// A report without `blackout` says that the guest has booted here.
+fn first_report(blackout: Option<Duration>) -> Level3Report {
+    let blackout_us = blackout.and_then(|time| time.as_micros().try_into().ok());
+    Level3Report { blackout_us, ..Level3Report::new(Level3State::Simplex(Obstacle::Preparing.to_string())) }
 }
