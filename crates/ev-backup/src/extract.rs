@@ -37,7 +37,7 @@ const QUIET_MAX: Duration = Duration::from_secs(600);
 const NAMES_MAX_BYTES: u64 = 32 << 20;
 /// File systems can compress, and files can have holes. A file or folder of more than this many times the disks' size is not copied.
 const GROWTH_MAX: u64 = 4;
-const CURE: &str = "The guest's file system may be damaged. Restore the backup as a new VM, and look there";
+const CURE: &str = "The guest's file system may be damaged. Fetch smaller folders, or restore the backup as a new VM";
 
 pub struct Request {
     pub id: String,

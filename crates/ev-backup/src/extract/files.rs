@@ -162,13 +162,16 @@ impl Files {
         for wanted in paths {
             let path = self.reach(file_system, wanted)?;
             let status = self.status("statns", path.as_bytes())?;
+            let unread = |why| io::Error::other(format!("{path} can't be read completely ({why}). {}", super::CURE));
             match status.mode & libc::S_IFMT {
                 libc::S_IFDIR => {
-                    self.guestfish.order(&format!("tar-out {} {OUTPUT} numericowner:true", word(&path)))?;
+                    self.guestfish
+                        .order(&format!("tar-out {} {OUTPUT} numericowner:true", word(&path)))
+                        .map_err(unread)?;
                     archive::append_folder(&mut archive, &wanted.in_archive(), self.guestfish.output()?)?;
                 }
                 libc::S_IFREG => {
-                    self.guestfish.order(&format!("download {} {OUTPUT}", word(&path)))?;
+                    self.guestfish.order(&format!("download {} {OUTPUT}", word(&path))).map_err(unread)?;
                     let (content, mut header) = (self.guestfish.output()?, Header::new_gnu());
                     if content.metadata()?.len() != status.size_bytes {
                         return Err(io::Error::other(format!("only a part of {path} could be read")));

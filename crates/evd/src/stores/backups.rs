@@ -21,6 +21,7 @@ const UNASKED_MAX: Duration = Duration::from_secs(120);
 const UNBROWSED_MAX: Duration = Duration::from_secs(600);
 /// Each open backup needs a small VM. For one more, the one that has rested longest is closed.
 const BROWSED_MAX: usize = 2;
+const RESTED_MIN: Duration = Duration::from_secs(5);
 /// Begins the key of such a task, in place of a hash.
 const BROWSING: &str = "browsing ";
 /// Longest wait for the program's end after its last line.
@@ -78,18 +79,20 @@ impl Backups {
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _), _| *of != scope);
     }
 
-    /// The key of the task that keeps a backup open.
-    pub fn key_for_browsing(&self, backup: &str) -> TaskKey {
+    /// The key of the task that keeps a backup open. `None`: people are waiting for too many others.
+    pub fn key_for_browsing(&self, backup: &str) -> Option<TaskKey> {
         let (mut tasks, name) =
             (self.tasks.lock().unwrap_or_else(PoisonError::into_inner), format!("{BROWSING}{backup}"));
         if let Some(key) = tasks.keys().find(|key| key.1 == name) {
-            return key.clone();
+            return Some(key.clone());
         }
         let open = tasks.iter().filter(|(key, _)| key.1.starts_with(BROWSING));
         let mut open: Vec<_> = open.map(|(key, (asked, _))| (asked.elapsed(), key.clone())).collect();
         open.sort();
-        open.iter().skip(BROWSED_MAX - 1).for_each(|(_, key)| drop(tasks.remove(key)));
-        (Uuid::new_v4(), name)
+        for (rested, key) in open.iter().skip(BROWSED_MAX - 1) {
+            tasks.remove(Some(key).filter(|_| *rested > RESTED_MIN)?);
+        }
+        Some((Uuid::new_v4(), name))
     }
 
     /// Says how far a task is, and begins it if it is new. A failure is reported once.

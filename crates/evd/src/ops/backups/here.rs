@@ -70,7 +70,11 @@ pub fn ask_into(call: &Call, order: &BackupOrder, folder: PathBuf) -> Result<Sai
 
 /// Keeps a backup open, and returns the mailbox for questions about its files.
 pub fn browse(call: &Call, target: &BackupTarget, id: &BackupId) -> Result<PathBuf, Failure> {
-    let key = call.app.backups.key_for_browsing(&id.0);
+    let key = call
+        .app
+        .backups
+        .key_for_browsing(&id.0)
+        .ok_or_else(|| failure("other backups are being browsed: try again soon"))?;
     let folder = call.app.backups.folder(key.0);
     let said = call.app.backups.ask(key, |tell| {
         let (access, repository) = (target.access.clone(), Some(target.repository.clone()));
