@@ -71,6 +71,9 @@ pub fn reads_through_a_takeover(lab: &TestLab, bus: &str) {
     let image = TinyImage::find_for_pc().checking_little();
     let (system, stream) = System::start_in(lab, Pool::create(lab), &image, 1, &hardware).with_client();
     old.assert_is_in_guest(lab);
+    // The standby has a copy that was cut short.
+    let library = lab.plan().state_dir(lab.plan().node("h2").unwrap()).join("library");
+    std::fs::write(library.join(blake3::hash(&std::fs::read(&new.path).unwrap()).to_string()), "cut").unwrap();
     assert_eq!(change(system.pool, "h1", &[&new.path]).message, "tiny has the driver CD 3.iso");
     new.assert_is_in_guest(lab);
     system.protected("h1");

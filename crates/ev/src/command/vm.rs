@@ -112,6 +112,8 @@ async fn library_file(client: &Client, format: Format, path: &Path) -> Result<Li
     let hash = hash_file(path).map_err(|error| unreadable(path, &error))?;
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     match client.ask(ShowLibraryFile { hash: hash.clone() }).await {
+        // The pool's copy is damaged.
+        Ok(file) if path.metadata().is_ok_and(|own| own.is_file() && own.len() != file.size_bytes) => {}
         // A file that no VM uses has no name in the pool.
         Ok(file) if file.name == hash => return Ok(LibraryView { name, ..file }),
         Ok(file) => return Ok(file),

@@ -30,6 +30,23 @@ pub async fn ensure(shared: &Shared, file: &LibraryFile) -> Result<(), FetchErro
     if shared.app.library.has(&file.blake3) {
         return Ok(());
     }
+    fetch(shared, file).await
+}
+
+/// Whether this host's copy has another length than the file.
+pub fn is_damaged(shared: &Shared, file: &LibraryFile) -> bool {
+    shared
+        .app
+        .library
+        .path(&file.blake3)
+        .is_ok_and(|path| path.metadata().is_ok_and(|own| own.len() != file.size_bytes))
+}
+
+/// A copy that this host has stays until the new one is whole.
+///
+/// # Errors
+/// As [`ensure`].
+pub async fn fetch(shared: &Shared, file: &LibraryFile) -> Result<(), FetchError> {
     let state = shared.member.state();
     for host in state.hosts().filter(|host| host.id != shared.member.host) {
         for address in ev_pool::membership::addresses(host) {

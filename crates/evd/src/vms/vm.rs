@@ -52,6 +52,8 @@ pub(super) struct Work {
     log_warned: bool,
     /// The bridges that were made for its NICs.
     bridges: BTreeSet<String>,
+    /// The damaged library files that this host has tried to replace.
+    refetched: BTreeSet<String>,
     /// The last logged reason why the VM's AM does not end.
     pub(super) busy: Option<String>,
     pub(super) old_data: Attempts,
@@ -72,6 +74,7 @@ pub async fn run(shared: Shared, id: VmId) {
         leaving_since: None,
         log_warned: false,
         bridges: BTreeSet::new(),
+        refetched: BTreeSet::new(),
         busy: None,
         old_data: Attempts::default(),
     };
@@ -199,6 +202,14 @@ impl Work {
         }
         if !alive && self.shared.member.may_start_ams() {
             self.start(vm).await?;
+        }
+        // Once, and after the start: a damaged CD must not hold the VM up.
+        for file in vm.library_files().into_iter().filter(|file| fetch::is_damaged(&self.shared, file)) {
+            if self.refetched.insert(file.blake3.clone())
+                && let Err(error) = fetch::fetch(&self.shared, file).await
+            {
+                tracing::error!(file = file.name, %error, "this host's copy of a library file is damaged");
+            }
         }
         Ok(())
     }
