@@ -53,6 +53,10 @@ fn view(state: &PoolState, now: u64, name: &str, user: &User) -> UserView {
 pub async fn set(call: &Call, name: String, request: UserSet) -> Result<Done, ApiError> {
     let state = call.state();
     let grants = request.roles.iter().map(|role| roles::grant(&state, role, "roles")).collect::<Result<Vec<_>, _>>()?;
+    let known = crate::ops::resolve::user_name(&state, &name);
+    if known != name && name.contains('@') {
+        return Err(ApiError::new(ErrorCode::Conflict, format!("the user {known} has that mail address already")));
+    }
     call.propose(Command::UserSet { name, grants }).await?;
     Ok(Done::default())
 }
