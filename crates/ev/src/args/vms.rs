@@ -87,6 +87,7 @@ pub struct VmImportArgs {
     "name", "labels", "vcpus", "cpu", "machine", "memory", "start_order", "cd", "boot_cd_once", "driver_cd", "nic",
     "disk_bus", "tpm", "secure_boot_2023", "watchdog", "note",
 ])]
+#[command(group = clap::ArgGroup::new("a_cd").multiple(true).args(["cd", "driver_cd"]))]
 #[command(after_help = "Examples:
   ev vm-set web01 --memory 4096 --vcpus 4
   ev vm-set web01 --cpu best
@@ -136,7 +137,7 @@ pub struct VmSetArgs {
     #[arg(long, value_name = "none|FILE")]
     pub driver_cd: Option<PathBuf>,
     /// Change the CD also if the guest uses it
-    #[arg(long, conflicts_with_all = ["at_next_start", "boot_cd_once"])]
+    #[arg(long, requires = "a_cd", conflicts_with_all = ["at_next_start", "boot_cd_once"])]
     pub force_eject: bool,
     /// Let the running guest keep its CDs
     #[arg(long)]
