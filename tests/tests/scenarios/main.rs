@@ -61,6 +61,7 @@ mod sites;
 mod snapshots;
 mod storages;
 mod tpm;
+mod typing;
 mod upgrades;
 mod voters;
 mod week;
