@@ -7,7 +7,7 @@ const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.mi
 const pictures = process.env.EVENKEEL_SCREENSHOTS;
 
 /** With EVENKEEL_WRITE_REFERENCE, these states replace their pictures in the manual. */
-const IN_MANUAL = { "the backups of a VM": "backups", "the files of a backup": "files", schedules: "schedules", "report of a drill": "drill" };
+const IN_MANUAL = { "the files of a backup": "files", schedules: "schedules" };
 
 /** A phone and a desk, dark and light. The last one is that of a new page. */
 const LOOKS = [[390, "dark"], [390, "light"], [1280, "dark"], [1280, "light"]];
@@ -29,7 +29,8 @@ async function named(page, name, [width, colorScheme]) {
   if (process.env.EVENKEEL_WRITE_REFERENCE && IN_MANUAL[name] && width === 1280 && colorScheme === "light") {
     await page.screenshot({ path: `../../docs/user/pictures/${IN_MANUAL[name]}.webp`, type: "webp" });
   }
-  return (await findings(page)).map((text) => `${name}, ${width} px, ${colorScheme}: ${text}`);
+  const outside = await page.locator(".button").evaluateAll((all) => all.filter((one) => one.getBoundingClientRect().right > innerWidth).map((one) => `the button ${one.textContent} is outside of the screen`));
+  return [...outside, ...(await findings(page))].map((text) => `${name}, ${width} px, ${colorScheme}: ${text}`);
 }
 
 /** The findings in a state that has no address of its own, in all looks. */

@@ -1,6 +1,7 @@
 <!-- Work that people have asked for: how far it is, and what came of it. -->
 <script lang="ts">
   import type { Job } from "../api/types";
+  import { headingsOfCards } from "../cards";
   import { connection } from "../live/connection.svelte";
   import { Gradual } from "../live/gradual.svelte";
   import Filters from "../parts/Filters.svelte";
@@ -24,7 +25,7 @@
 <h1>Jobs</h1>
 <Filters label="Which jobs" filters={Object.entries(STATES).map(([key, name]) => ({ key, name, number: store.jobs.filter((job) => is(job, key)).length }))} find="VM, person or word" />
 <Scroll label="Jobs">
-  <table>
+  <table class="cards" style={headingsOfCards(["", "About", "What", "", "Asked for by"])}>
     <thead><tr><th>Begun</th><th>About</th><th>What</th><th>Outcome</th><th>Asked for by</th></tr></thead>
     <tbody>
       {#each found.slice(0, drawn.rows) as job (job.number)}

@@ -66,7 +66,7 @@
 <div class="stack">
   {#if problem}<Problem {problem} />{/if}
   <Scroll label="Pools">
-    <table>
+    <table class="cards">
       <thead><tr><th>Pool</th><th>How it is</th><th><span class="unseen">Actions</span></th></tr></thead>
       <tbody>
         <tr>

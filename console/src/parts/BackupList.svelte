@@ -128,7 +128,7 @@
       {:else}
         <input maxlength="63" bind:value={target} />
       {/if}
-      <small>{vm.name} keeps running</small>
+      {#if vm.power !== "off"}<small>{vm.name} keeps running</small>{/if}
     </label>
     <label>
       File systems of the guest <select bind:value={noFreeze}>

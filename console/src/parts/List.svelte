@@ -3,14 +3,13 @@
   import type { Snippet } from "svelte";
   import { act } from "../api/act.svelte";
   import { Attempt } from "../api/attempt.svelte";
+  import { headingsOfCards } from "../cards";
   import Problem from "./Problem.svelte";
   import Scroll from "./Scroll.svelte";
 
   const { label, load, version = 0, headings, empty, row }: { label: string; load: () => Promise<T[]>; version?: number; headings: string[]; empty: string; row: Snippet<[T]> } = $props();
   let items = $state.raw<T[] | null>(null);
   const attempt = new Attempt();
-  /** On a phone, each cell has its heading before it. */
-  const names = $derived(headings.map((heading, place) => `--heading-${place + 1}: ${JSON.stringify(heading && `${heading}: `)}`).join(";"));
 
   $effect(() => {
     void version;
@@ -21,7 +20,7 @@
 {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
 {#if items}
   <Scroll label={label}>
-    <table style={names} class:acts={headings.at(-1) === ""}>
+    <table class="cards" style={headingsOfCards(headings)} class:acts={headings.at(-1) === ""}>
       <thead><tr>{#each headings as heading, place (place)}<th>{#if heading}{heading}{:else}<span class="unseen">Actions</span>{/if}</th>{/each}</tr></thead>
       <tbody>
         {#each items as item, place (place)}{@render row(item)}{:else}<tr><td class="empty" colspan={headings.length}>{empty}</td></tr>{/each}
@@ -49,43 +48,5 @@
     color: var(--text);
     font-size: inherit;
     font-weight: 620;
-  }
-  @media (max-width: 760px) {
-    thead {
-      display: none;
-    }
-    tbody :global(tr) {
-      display: block;
-      padding: 9px 12px;
-      border-top: 1px solid var(--hair);
-    }
-    table tbody :global(tr > :is(th, td):not(.empty)) {
-      display: block;
-      max-width: none;
-      padding: 2px 0;
-      border: 0;
-      text-align: left !important;
-      white-space: normal;
-      overflow-wrap: anywhere;
-    }
-    tbody :global(td:not(:empty))::before {
-      content: var(--heading, "");
-      color: var(--text-3);
-    }
-    tbody :global(td:nth-child(2)) {
-      --heading: var(--heading-2);
-    }
-    tbody :global(td:nth-child(3)) {
-      --heading: var(--heading-3);
-    }
-    tbody :global(td:nth-child(4)) {
-      --heading: var(--heading-4);
-    }
-    tbody :global(td:nth-child(5)) {
-      --heading: var(--heading-5);
-    }
-    tbody :global(td:nth-child(6)) {
-      --heading: var(--heading-6);
-    }
   }
 </style>

@@ -79,7 +79,7 @@
   }
 </script>
 
-<Dialog help="schedules" title={old ? `Change ${old.name}` : "Add a schedule"} isDone={done !== null} {close}>
+<Dialog help="schedules" title={old ? `Change ${old.name}` : "Add a schedule"} wide isDone={done !== null} {close}>
   {#if done}
     {#each done.notes as note (note)}<p role="status">{said(note)}</p>{/each}
   {:else}

@@ -1,5 +1,6 @@
 <!-- What each member runs, and the upgrade of the pool. -->
 <script lang="ts">
+  import { headingsOfCards } from "../cards";
   import { connection } from "../live/connection.svelte";
   import { hindrance } from "../rights";
   import { count, when } from "../words/amounts";
@@ -26,7 +27,7 @@
   {#if job}<JobHere number={job.number} />{/if}
   <section>
     <Scroll label="Versions of the members">
-      <table>
+      <table class="cards" style={headingsOfCards(["", "Updates", "Evenkeel", "QEMU", "Linux", "Runs old code"])}>
         <thead><tr><th>Member</th><th>Updates</th><th>Evenkeel</th><th>QEMU</th><th>Linux</th><th>Runs old code</th></tr></thead>
         <tbody>
           {#each versions as one (one.member)}

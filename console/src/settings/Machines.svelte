@@ -1,6 +1,7 @@
 <!-- The machines of the pool: adding and removing hosts and quorum servers. -->
 <script lang="ts">
   import { api, ask } from "../api/client";
+  import { headingsOfCards } from "../cards";
   import { connection } from "../live/connection.svelte";
   import Ask from "../parts/Ask.svelte";
   import Button from "../parts/Button.svelte";
@@ -44,7 +45,7 @@
 </script>
 
 <Scroll label="Hosts and quorum servers">
-  <table>
+  <table class="cards" style={headingsOfCards(["", "Kind", "Address", "Vote"])}>
     <thead><tr><th>Name</th><th>Kind</th><th>Address</th><th>Vote</th><th><span class="unseen">Actions</span></th></tr></thead>
     <tbody>
       {#each members as member (member.id)}

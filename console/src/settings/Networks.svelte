@@ -2,6 +2,7 @@
 <script lang="ts">
   import { api, ask } from "../api/client";
   import type { Network } from "../api/types";
+  import { headingsOfCards } from "../cards";
   import { connection } from "../live/connection.svelte";
   import { said } from "../live/said";
   import Ask from "../parts/Ask.svelte";
@@ -49,7 +50,7 @@
 </script>
 
 <Scroll label="Networks">
-  <table>
+  <table class="cards" style={headingsOfCards(["", "Hosts", "VLAN", "Bridge", "VMs"])}>
     <thead><tr><th>Network</th><th>Hosts</th><th>VLAN</th><th>Bridge on each host</th><th class="number">VMs</th><th><span class="unseen">Actions</span></th></tr></thead>
     <tbody>
       {#each networks as network (network.uuid)}
