@@ -44,7 +44,7 @@
       <div>
         <b>{(alerts.length === 1 && first.title) || first.message}</b>
         {#if alerts.length === 1 && afterTitle(first)}<p>{afterTitle(first)}</p>{/if}
-        <p>To do: {first.action} <a href="{connection.address}/manual/reference/alerts.html#{first.kind ?? ""}" target="_blank">Help</a></p>
+        <p>To do: {first.action} (<a href="{connection.address}/manual/reference/alerts.html#{first.kind ?? ""}" target="_blank">Help</a>)</p>
         <small>
           {#if vm === null}about {#each alerts as alert, place (place)}{place ? ", " : ""}<ObjectName name={alert.object} address={way ? null : curedAt(alert)?.address} />{/each},{/if}
           since {when(first.since, store.time)}
