@@ -1,4 +1,4 @@
-<!-- One job: its progress, what it waits for, its end or its error, a button to cancel it, and its result. -->
+<!-- Shows the progress, error or result of one job, and a button that cancels the job. -->
 <script lang="ts">
   import { cancellation, cancelling } from "../api/cancelling.svelte";
   import type { Job } from "../api/types";
