@@ -12,6 +12,8 @@ pub(crate) const VERIFYING_PROCESSORS: u16 = 2;
 
 /// Names the folder of optimised programs. The tests that use them need not be optimised, too, which would take a second build of most crates.
 const PROGRAMS_VARIABLE: &str = "EV_TEST_PROGRAMS";
+/// Lists the guests that this tier makes. A fresh checkout lacks the others, so a test must not use them.
+const GUESTS_VARIABLE: &str = "EV_TEST_GUESTS";
 
 /// The folder of the programs under test. By default those of this build: a test lies in `target/debug/deps`.
 #[must_use]
@@ -76,6 +78,10 @@ fn counted_disks(count: u64) -> impl Iterator<Item = String> {
 }
 
 fn made(path: PathBuf) -> PathBuf {
+    if let Ok(names) = std::env::var(GUESTS_VARIABLE) {
+        let is_of_tier = names.split(',').any(|name| path.starts_with(guests().join(name)));
+        assert!(is_of_tier, "this tier does not make {}: move the test to a slower tier", path.display());
+    }
     assert!(path.exists(), "{} is missing: run `cargo xtask guests`", path.display());
     path
 }

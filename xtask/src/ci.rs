@@ -121,7 +121,8 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
     if !changes::touch(workspace(), &tiers::DECISIONS.map(|name| format!("crates/{name}"))) {
         decisions.command.env("EVENKEEL_SCHEDULES_PERCENT", USUAL_SCHEDULES_PERCENT);
     }
-    let programs = Run::filtered("programs", &tiers::programs(&tiers::each_change()), slowness)?;
+    let mut programs = Run::filtered("programs", &tiers::programs(&tiers::each_change()), slowness)?;
+    programs.command.env("EV_TEST_GUESTS", guests::SMALL);
     together(
         || parts.run("running the tests of programs, and one scenario for each kind of fault", 540, || programs.show()),
         || {

@@ -21,6 +21,9 @@ use anyhow::Result;
 use crate::run::target;
 use crate::steps::step;
 
+/// The guests of [`make_small`].
+pub const SMALL: &str = "boot-sector,tiny,tiny-pc,installer";
+
 /// Where the made guests lie.
 pub fn folder() -> PathBuf {
     target().join("guests")
@@ -29,7 +32,6 @@ pub fn folder() -> PathBuf {
 /// Makes the guests that are not there yet, and gets the servers that may need an emulated machine.
 pub fn make() -> Result<()> {
     make_small()?;
-    tiny::ensure_for_pc()?;
     cloud::ensure()?;
     share_servers::ensure()?;
     make_debian()?;
@@ -58,6 +60,7 @@ pub fn make_small() -> Result<()> {
     fs::create_dir_all(folder())?;
     boot_sector::ensure()?;
     let tiny = tiny::ensure()?;
+    tiny::ensure_for_pc()?;
     installer::ensure(&tiny)
 }
 
