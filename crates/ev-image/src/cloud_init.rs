@@ -47,7 +47,7 @@ pub enum SeedError {
     NoPrefix(String),
     #[error("no machine in that network can have the address {0}")]
     ReservedAddress(String),
-    #[error("{0} can't be the router of {1}: give another address of the same network, or the prefix /32")]
+    #[error("{0} can't be the router of {1}: give another address of the same network")]
     UnreachableRouter(String, String),
 }
 
@@ -272,10 +272,8 @@ mod tests {
         let clean = read(["10.0.3.4/24", "10.0.3.1", "10.0.3.1 10.0.3.2"]).unwrap();
         assert_eq!(read([" 10.0.3.4 / 255.255.255.0", "10.0.3.1 ", "10.0.3.1; 10.0.3.2;"]).unwrap(), clean);
         assert!(read(["2001:db8::7/64", "fe80::1", ""]).is_ok() && read(["10.0.3.0/32", "10.9.9.9", ""]).is_ok());
-        assert!(read(["192.0.2.9/29", "198.51.100.1", ""]).is_ok());
-        for address in
-            ["10.0.3.400/24", "10.0.3.4", "10.0.3.4/33", "10.0.3.255/24", "10.0.3.0/24", "10.0.3.1/24", "10.0.4.4/24"]
-        {
+        assert!(read(["192.0.2.9/29", "198.51.100.1", ""]).is_ok() && read(["10.0.4.4/24", "10.0.3.1", ""]).is_ok());
+        for address in ["10.0.3.400/24", "10.0.3.4", "10.0.3.4/33", "10.0.3.255/24", "10.0.3.0/24", "10.0.3.1/24"] {
             assert!(read([address, "10.0.3.1", ""]).is_err(), "{address}");
         }
         assert!(read(["10.0.3.4/24", "10.0.3,1", ""]).is_err() && read(["10.0.3.4/24", "10.0.3.1", "dns"]).is_err());

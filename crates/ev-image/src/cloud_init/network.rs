@@ -40,10 +40,8 @@ impl Address {
         let gateway = self.gateway.as_deref().map(address).transpose()?;
         if let Some(router) = gateway {
             check_usable(router, own)?;
-            // Hosters give single addresses, and routers outside of a public network.
-            let is_private = matches!(own.addr(), IpAddr::V4(own) if own.is_private());
-            let is_near = own.contains(&router) || own.prefix_len() == own.max_prefix_len() || !is_private;
-            if !is_near || router == own.addr() || router.is_ipv4() != own.addr().is_ipv4() {
+            // A router can be on the same link, but outside of the network.
+            if router == own.addr() || router.is_ipv4() != own.addr().is_ipv4() {
                 return Err(SeedError::UnreachableRouter(router.to_string(), own.to_string()));
             }
         }
