@@ -16,6 +16,7 @@ pub mod guest;
 mod hot_plug;
 mod input;
 mod jail;
+pub mod lacks;
 mod launch;
 pub mod log;
 mod offer;

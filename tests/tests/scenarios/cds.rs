@@ -50,6 +50,14 @@ pub fn until_printed(lab: &TestLab, command: &str, expected: &str) {
     });
 }
 
+#[track_caller]
+pub fn until_alert(pool: Pool<'_>, text: &str, is_due: bool) {
+    eventually(&format!("the alert `{text}` to be there: {is_due}"), LIMIT, || {
+        let alerts = pool.json::<serde_json::Value>("h1", &["alert-list"]).to_string();
+        if alerts.contains(text) == is_due { Ok(()) } else { Err(alerts) }
+    });
+}
+
 fn change(pool: Pool<'_>, host: &str, arguments: &[&str]) -> JobView {
     pool.ok(host, &[&["vm-set", "tiny", "--driver-cd"], arguments].concat());
     pool.json::<Vec<JobView>>(host, &["job-list"]).pop().unwrap()

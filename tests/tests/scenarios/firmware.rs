@@ -64,3 +64,19 @@ fn a_level_3_guest_with_uefi_continues_on_the_other_host_and_its_boot_entry_is_t
         assert_eq!(ask(&lab, "the boot entry", |guest| guest.boot_entry(number)), text);
     }
 }
+
+#[test]
+fn a_guest_starts_with_an_alert_if_its_damaged_variables_take_no_certificates() {
+    let lab = TestLab::up(1, 0);
+    let pool = Pool::create(&lab);
+    pool.ok("h1", &["vm-create", "till", "--memory", "128", "--disk", "16M", "--secure-boot"]);
+    pool.ok("h1", &["vm-start", "till", "--wait"]);
+    let vm = pool.vm("h1", "till");
+    assert!(!vm.troubles.concat().contains("2023"), "{vm:?}");
+    pool.ok("h1", &["vm-force-off", "till", "--wait"]);
+    let name = format!("vms/{}/disk-16.raw", vm.uuid);
+    let path = lab.plan().state_dir(lab.plan().node("h1").unwrap()).join(name);
+    std::io::Write::write_all(&mut std::fs::File::options().write(true).open(path).unwrap(), &[7; 512]).unwrap();
+    pool.ok("h1", &["vm-start", "till", "--wait"]);
+    crate::cds::until_alert(pool, "Secure Boot lacks the certificates of 2023", true);
+}

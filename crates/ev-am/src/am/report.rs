@@ -3,6 +3,7 @@
 use ev_core::features::FeatureLevel;
 use ev_core::report::AmReport;
 use ev_core::troubles::{EMULATED, PARTNER_SILENT};
+use ev_vm::lacks::Lack;
 
 use super::Am;
 
@@ -34,6 +35,7 @@ impl Am {
         if let Some(guest) = self.part.guest() {
             troubles.extend(guest.nics.troubles());
             troubles.extend(guest.cds.trouble());
+            troubles.extend(Lack::Certificates.text(&self.config.run_dir));
             troubles.extend(guest.level3.iter().flat_map(|level3| level3.troubles()));
             if self.vm().config.devices.extras.tpm && ev_vm::tpm::has_failed(&self.guest_paths()) {
                 troubles.push(

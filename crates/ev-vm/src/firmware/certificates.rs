@@ -7,6 +7,7 @@ use ev_types::vm::variables_part;
 use uuid::Uuid;
 
 use super::store::Variable;
+use crate::lacks::Lack;
 use crate::spec::{FirmwareDisk, GuestSpec, StartState};
 use crate::tpm::disk::Area;
 
@@ -57,11 +58,16 @@ pub(super) fn add(flash: &mut [u8], mut save: impl FnMut(&mut [u8], Range<usize>
 
 /// Writes through the disk's server, so both replicas get the certificates. The guest starts in any case.
 pub(crate) async fn add_before_boot(spec: &GuestSpec) {
+    Lack::Certificates.record(&spec.paths.run_dir, None);
     let is_due = spec.certificates_2023 && matches!(spec.start, StartState::Running | StartState::Stopped);
     let Some(disk) = spec.firmware_disk.clone().filter(|_| is_due) else { return };
     let added = tokio::task::spawn_blocking(move || add_to_disk(disk)).await;
     if let Err(error) = added.unwrap_or_else(|error| Err(error.into())) {
         tracing::error!(vm = spec.name, %error, "could not add the certificates of 2023; the next start will try again");
+        let text = format!(
+            "Secure Boot lacks the certificates of 2023 ({error}). To try again, shut the VM down and start it"
+        );
+        Lack::Certificates.record(&spec.paths.run_dir, Some(&text));
     }
 }
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 use ev_types::vm::TPM_AREA_BYTES;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// How long the start of a guest waits for each answer about its variables.
+const VARIABLES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// From the NBD protocol: the fixed handshake without padding, then the default export by `NBD_OPT_EXPORT_NAME`.
 const CLIENT_HELLO: &[u8] = b"\0\0\0\x03IHAVEOPT\0\0\0\x01\0\0\0\0";
@@ -21,16 +23,17 @@ pub struct Area {
     /// Where the area begins on the disk.
     offset: u64,
     bytes: u64,
+    timeout: Option<Duration>,
     stream: Option<UnixStream>,
 }
 
 impl Area {
     pub fn new(socket: PathBuf, offset: u64) -> Self {
-        Self { socket, offset, bytes: TPM_AREA_BYTES, stream: None }
+        Self { socket, offset, bytes: TPM_AREA_BYTES, timeout: None, stream: None }
     }
 
     pub fn of_variables(socket: PathBuf, bytes: u64) -> Self {
-        Self { socket, offset: 0, bytes, stream: None }
+        Self { socket, offset: 0, bytes, timeout: Some(VARIABLES_TIMEOUT), stream: None }
     }
 
     pub fn try_read(&mut self) -> io::Result<Vec<u8>> {
@@ -69,6 +72,8 @@ impl Area {
 
     fn connect(&self) -> io::Result<UnixStream> {
         let mut stream = UnixStream::connect(&self.socket)?;
+        stream.set_read_timeout(self.timeout)?;
+        stream.set_write_timeout(self.timeout)?;
         let (mut greeting, mut export) = ([0; 18], [0; 10]);
         stream.read_exact(&mut greeting)?;
         stream.write_all(CLIENT_HELLO)?;
