@@ -134,3 +134,30 @@ fn a_guest_keeps_a_cd_that_it_uses_unless_a_person_insists() {
     let job = pool.json::<Vec<JobView>>("h1", &["job-list"]).pop().unwrap();
     assert_eq!(job.message, "plain has the CD 1.iso", "a VM without a CD has an empty drive");
 }
+
+#[test]
+fn a_cd_that_is_cut_short_is_fetched_again_or_raises_an_alert() {
+    let lab = TestLab::up(2, 1);
+    let (pool, cd) = (Pool::create(&lab), Cd::new(&lab, 1));
+    pool.ok("h1", &["vm-create", "till", "--memory", "64", "--disk", "16M", "--iso", &cd.path]);
+    pool.ok("h1", &["vm-protect", "till", "--level", "2", "--wait"]);
+    let whole = std::fs::read(&cd.path).unwrap();
+    let name = format!("library/{}", blake3::hash(&whole));
+    let copies = ["h1", "h2"].map(|host| lab.plan().state_dir(lab.plan().node(host).unwrap()).join(&name));
+    let until_whole = || {
+        let are_whole = || copies.iter().all(|copy| std::fs::read(copy).is_ok_and(|bytes| bytes == whole));
+        eventually("whole copies", LIMIT, || are_whole().then_some(()).ok_or_else(|| "one is cut".to_owned()));
+    };
+    for copy in &copies {
+        until_whole();
+        std::fs::write(copy, "cut").unwrap();
+    }
+    until_whole();
+    for copy in &copies {
+        std::fs::write(copy, "cut").unwrap();
+    }
+    until_alert(pool, "copy of 1.iso is damaged", true);
+    pool.ok("h1", &["vm-set", "till", "--cd", &cd.path]);
+    until_whole();
+    until_alert(pool, "copy of 1.iso is damaged", false);
+}

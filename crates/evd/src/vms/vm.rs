@@ -18,6 +18,7 @@ use ev_core::vm::Vm;
 use ev_storage::durable;
 use ev_wire::am::{AmAnswer, AmCall, AmConfig};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
 use super::am_config::am_config;
 use super::old_data::Attempts;
@@ -34,6 +35,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LAST: Duration = Duration::from_secs(30);
 /// A started AM has so long to take its lock before another start is tried.
 const START_GRACE: Duration = Duration::from_secs(5);
+/// How often the lengths of the VM's library files are checked.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Work {
     pub(super) shared: Shared,
@@ -52,8 +55,9 @@ pub(super) struct Work {
     log_warned: bool,
     /// The bridges that were made for its NICs.
     bridges: BTreeSet<String>,
-    /// The damaged library files that this host has tried to replace.
-    refetched: BTreeSet<String>,
+    /// Replaces damaged library files. The AM must get its news meanwhile.
+    repair: Option<JoinHandle<()>>,
+    repair_due: Instant,
     /// The last logged reason why the VM's AM does not end.
     pub(super) busy: Option<String>,
     pub(super) old_data: Attempts,
@@ -74,7 +78,8 @@ pub async fn run(shared: Shared, id: VmId) {
         leaving_since: None,
         log_warned: false,
         bridges: BTreeSet::new(),
-        refetched: BTreeSet::new(),
+        repair: None,
+        repair_due: Instant::now(),
         busy: None,
         old_data: Attempts::default(),
     };
@@ -203,13 +208,11 @@ impl Work {
         if !alive && self.shared.member.may_start_ams() {
             self.start(vm).await?;
         }
-        // Once, and after the start: a damaged CD must not hold the VM up.
-        for file in vm.library_files().into_iter().filter(|file| fetch::is_damaged(&self.shared, file)) {
-            if self.refetched.insert(file.blake3.clone())
-                && let Err(error) = fetch::fetch(&self.shared, file).await
-            {
-                tracing::error!(file = file.name, %error, "this host's copy of a library file is damaged");
-            }
+        // After the start, because a damaged CD must not hold the VM up.
+        if self.repair.as_ref().is_none_or(JoinHandle::is_finished) && Instant::now() >= self.repair_due {
+            self.repair_due = Instant::now() + REPAIR_INTERVAL;
+            let files = vm.library_files().into_iter().cloned().collect();
+            self.repair = Some(tokio::spawn(fetch::repair(self.shared.clone(), files, run)));
         }
         Ok(())
     }
