@@ -133,6 +133,9 @@ fn a_guest_keeps_a_cd_that_it_uses_unless_a_person_insists() {
     pool.ok("h1", &["vm-set", "plain", "--cd", &new.path]);
     let job = pool.json::<Vec<JobView>>("h1", &["job-list"]).pop().unwrap();
     assert_eq!(job.message, "plain has the CD 1.iso", "a VM without a CD has an empty drive");
+    std::fs::write(&new.path, "").unwrap();
+    let refusal = pool.ev("h1", &["vm-set", "plain", "--cd", &new.path]).unwrap_err().to_string();
+    assert!(refusal.contains("1.iso is empty"), "{refusal}");
 }
 
 #[test]

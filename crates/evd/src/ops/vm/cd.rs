@@ -1,5 +1,6 @@
 //! The CD that a VM can boot from. `cd_work` gives it to a running guest.
 
+use ev_api::library::LibraryView;
 use ev_api::vm::{CdChange, CdView, Done};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
@@ -7,14 +8,16 @@ use ev_core::pool::Command;
 use ev_core::vm::{Boot, CdDrive, LibraryFile, Vm};
 
 use super::{cd_work, new_vm};
+use crate::errors::refuse;
 use crate::ops::{Call, resolve};
+use crate::pool::member::Member;
 
 pub async fn change(call: &Call, vm: &str, change: CdChange) -> Result<Done, ApiError> {
     let member = &call.member;
     let state = member.state();
     let vm = resolve::vm(&state, vm)?;
     let cd = match &change.cd {
-        Some(CdView::Iso(iso)) => Some(Cd::Iso(new_vm::library_file(member, iso)?)),
+        Some(CdView::Iso(iso)) => Some(Cd::Iso(image(member, iso)?)),
         Some(CdView::None) => Some(Cd::None),
         None => None,
     };
@@ -26,6 +29,14 @@ pub async fn change(call: &Call, vm: &str, change: CdChange) -> Result<Done, Api
         Boot::IsoFirst(_) | Boot::Kernel { .. } => return Ok(Done::noting(at_next_start(vm))),
     };
     Ok(cd_work::begin(call, vm, CdDrive::First, cd, change.when.unwrap_or_default()).await)
+}
+
+/// A library file for a drive.
+pub fn image(member: &Member, file: &LibraryView) -> Result<LibraryFile, ApiError> {
+    if file.blake3 == blake3::hash(&[]).to_string() {
+        return refuse(ErrorCode::Invalid, format!("{} is empty, so it is no CD", file.name), "download it again");
+    }
+    new_vm::library_file(member, file)
 }
 
 /// The note for a person about a change that a running guest does not see yet.

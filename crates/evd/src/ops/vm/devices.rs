@@ -10,7 +10,7 @@ use ev_core::pool::Command;
 use ev_core::vm::{CdDrive, Devices, GuestSystem, NicModel};
 
 use super::ask_am::check_manager;
-use super::{cd, cd_work, new_disks, new_vm};
+use super::{cd, cd_work, new_disks};
 use crate::ops::{Call, resolve};
 use crate::pool::refusals::of_state;
 
@@ -24,7 +24,7 @@ pub async fn change(call: &Call, vm: &str, change: DevicesChange) -> Result<Done
     let before = vm.devices_of_next_start();
     let mut devices = before.clone();
     match &change.driver_cd {
-        Some(CdView::Iso(iso)) => devices.driver_cd = Some(new_vm::library_file(member, iso)?),
+        Some(CdView::Iso(iso)) => devices.driver_cd = Some(cd::image(member, iso)?),
         Some(CdView::None) => devices.driver_cd = None,
         None => {}
     }
