@@ -66,7 +66,8 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|packages|setup|upgrades|week)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 40] = [
+const SLOW_TESTS: [&str; 41] = [
+    "a_damaged_registry_is_named_and_hides_no_file",
     "a_small_file_needs_under_a_tenth_of_a_disk_with_4_gib",
     "the_drives_of_windows_are_browsed_beside_a_damaged_file_system",
     "debians_shim_starts_with_each_signature_alone_and_an_old_vm_learns_the_new_one",

@@ -90,6 +90,9 @@
       </div>
     {:else}
       {@const end = offset + found.entries.length}
+      {#if found.places_unknown}
+        <p>The installed system can’t be read, so its drive letters and folders are unknown: {found.places_unknown}</p>
+      {/if}
       <div class="list">
         <Scroll label="Content">
           <table>

@@ -22,6 +22,8 @@ pub struct BrowseView {
     /// What the host is still doing. While this is set, the lists are unknown: ask again.
     pub waiting: Option<String>,
     pub file_systems: Vec<BrowsedFileSystem>,
+    /// Why the installed system could not be read. No file system has a `place` then.
+    pub places_unknown: Option<String>,
     /// At most 200, sorted by name.
     pub entries: Vec<BrowsedEntry>,
     /// The number of all entries of the folder.

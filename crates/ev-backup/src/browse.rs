@@ -23,12 +23,13 @@ pub enum Question {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Listing {
-    FileSystems(Vec<FileSystem>),
-    /// Some entries of a folder, sorted by name, and the number of all.
-    Folder {
-        entries: Vec<Entry>,
-        total: usize,
+    FileSystems {
+        all: Vec<FileSystem>,
+        /// Why the installed system could not be read.
+        places_unknown: Option<String>,
     },
+    /// Some entries of a folder, sorted by name, and the number of all.
+    Folder { entries: Vec<Entry>, total: usize },
     /// Why this question has no answer. Other questions still can have one.
     Unreadable(String),
 }

@@ -37,7 +37,7 @@ impl Files {
     /// Fails only if guestfish or its VM has ended.
     pub fn answer(&mut self, question: &Question) -> io::Result<Listing> {
         let listing = match question {
-            Question::FileSystems => self.file_systems().map(Listing::FileSystems),
+            Question::FileSystems => self.file_systems(),
             Question::Folder { file_system, path, offset } => self.folder(file_system.as_deref(), path, *offset),
         };
         self.guestfish.order("ping-daemon")?;
@@ -70,9 +70,11 @@ impl Files {
         Ok(self.places.insert(places).clone())
     }
 
-    fn file_systems(&mut self) -> io::Result<Vec<FileSystem>> {
+    fn file_systems(&mut self) -> io::Result<Listing> {
         // A damaged system must not hide the other file systems.
-        let (places, found) = (self.places().unwrap_or_default(), self.pairs("list-filesystems")?);
+        let places = self.places();
+        let places_unknown = places.as_ref().err().map(ToString::to_string);
+        let (places, found) = (places.unwrap_or_default(), self.pairs("list-filesystems")?);
         let describe = |(device, kind): (String, String)| {
             let mut ask =
                 |command: &str| self.guestfish.ask(&format!("{command} {}", word(&device))).unwrap_or_default();
@@ -80,7 +82,8 @@ impl Files {
             let place = places.iter().find(|(_, of)| *of == device).map(|(place, _)| place.clone());
             FileSystem { device, kind, label, place, size_bytes }
         };
-        Ok(found.into_iter().filter(|(_, kind)| kind != "swap").map(describe).collect())
+        let all = found.into_iter().filter(|(_, kind)| kind != "swap").map(describe).collect();
+        Ok(Listing::FileSystems { all, places_unknown })
     }
 
     /// The file systems above and below a path.
@@ -89,7 +92,9 @@ impl Files {
         if let Some(device) = file_system {
             return alone(device.trim());
         }
-        let mut places = self.places()?;
+        let mut places = self.places().map_err(|why| {
+            io::Error::other(format!("the installed system can't be read ({why}). Choose a file system"))
+        })?;
         if let Some((_, device)) = places.iter().find(|(place, _)| Some(place) == drive.as_ref()) {
             return alone(device);
         }

@@ -92,7 +92,7 @@ fn the_drives_of_windows_are_browsed_beside_a_damaged_file_system() {
         place.run(Work::Open { create: true }).unwrap();
         place.store().unwrap();
         let _running = browse(&place);
-        let Listing::FileSystems(all) = ask(&Question::FileSystems) else { panic!() };
+        let Listing::FileSystems { all, places_unknown: None } = ask(&Question::FileSystems) else { panic!() };
         assert_eq!(
             all.iter().map(|one| one.place.as_deref()).collect::<Vec<_>>(),
             [Some("C:"), Some("D:"), None],
@@ -103,6 +103,25 @@ fn the_drives_of_windows_are_browsed_beside_a_damaged_file_system() {
         assert_eq!(names(Some("/dev/sda2"), "/Many", 200).unwrap(), ["200", "201"]);
         assert!(names(None, r"C:\absent", 0).unwrap_err().contains("No such file"));
         assert!(names(None, r"E:\", 0).unwrap_err().contains("Choose a file system: /dev/sda1"));
+    });
+}
+
+#[test]
+fn a_damaged_registry_is_named_and_hides_no_file() {
+    with_place(|mut place| {
+        lend_kernel();
+        shell(&format!("mkdir scratch; python3 '{}/tests/backups/windows.py'", env!("CARGO_MANIFEST_DIR")));
+        shell("LC_ALL=C sed -i s/regf/xxxx/g disk");
+        place.run(Work::Open { create: true }).unwrap();
+        place.store().unwrap();
+        let _running = browse(&place);
+        let listing = ask(&Question::FileSystems);
+        assert!(
+            matches!(&listing, Listing::FileSystems { all, places_unknown: Some(_) } if all.len() == 3),
+            "{listing:?}"
+        );
+        assert!(names(None, r"D:\", 0).unwrap_err().contains("the installed system can't be read"));
+        assert_eq!(names(Some("/dev/sda2"), "/Many", 200).unwrap(), ["200", "201"]);
     });
 }
 

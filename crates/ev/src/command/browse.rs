@@ -24,6 +24,12 @@ pub async fn list(client: &Client, format: Format, id: String, at: BrowseAt) -> 
             None | Some(_) => {}
         }
     };
+    if let Some(why) = &all.places_unknown {
+        eprintln!(
+            "The installed system can't be read, so its drive letters and folders are unknown: {}",
+            one_line(why)
+        );
+    }
     output::show(format, &all, if at == BrowseAt::default() { file_systems } else { folder })
 }
 

@@ -63,8 +63,8 @@ fn view(listing: Listing) -> Result<BrowseView, ApiError> {
     };
     let none = BrowseView::default();
     match listing {
-        Listing::FileSystems(all) => {
-            Ok(BrowseView { file_systems: all.into_iter().map(file_system).collect(), ..none })
+        Listing::FileSystems { all, places_unknown } => {
+            Ok(BrowseView { file_systems: all.into_iter().map(file_system).collect(), places_unknown, ..none })
         }
         Listing::Folder { entries, total } => {
             Ok(BrowseView { entries: entries.into_iter().map(entry).collect(), total, ..none })
