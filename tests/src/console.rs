@@ -24,6 +24,14 @@ pub fn use_console(lab: &TestLab, machine: &str, pool: Pool<'_>, user: &str, scr
     // Some scenarios have killed h1 before the person comes.
     let host = if matches!(lab.power("h1"), Ok(PowerState::On)) { "h1" } else { "h2" };
     let invited: UserInvited = pool.json(host, &["user-add", user, "--role", "administrator"]);
+    use_console_as(lab, machine, invited, script, argument);
+}
+
+/// Does the same for a person who has this invitation.
+///
+/// # Panics
+/// The script fails.
+pub fn use_console_as(lab: &TestLab, machine: &str, invited: UserInvited, script: &str, argument: &str) {
     let link = invited.link.expect("a host of this version knows the console's address");
     let (address, secret) = link.split_once("/#/invitation/").expect("the console's page for invitations");
     wait_for_addresses(lab, machine);

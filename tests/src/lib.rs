@@ -35,7 +35,7 @@ mod workloads;
 pub use api::Api;
 pub use changed_qemu::ChangedQemu;
 pub use client::{ClientError, in_client};
-pub use console::use_console;
+pub use console::{use_console, use_console_as};
 pub use far::Far;
 pub use guests::{BootSector, DebianGuest, Installer, TinyImage, memtest, net_snmp, programs};
 pub use lab::{TestLab, logged};

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use ev_api::job::{JobState, JobView};
-use ev_tests::{Pool, System, TestLab, TinyImage, eventually};
+use ev_tests::{GoneOn, Pool, Stream, System, TestLab, TinyImage, eventually};
 
 use crate::firmware::ask;
 
@@ -73,7 +73,8 @@ fn a_guest_of_qemu_10_reads_a_changed_cd_on_ide_while_its_host_dies() {
     reads_through_a_takeover(&TestLab::up_with_qemu_10(2, 1), "ide");
 }
 
-pub fn reads_through_a_takeover(lab: &TestLab, bus: &str) {
+/// `h1` dies while the guest reads its second CD.
+pub fn changes_and_takes_over<'a>(lab: &'a TestLab, bus: &str) -> (System<'a>, Stream, GoneOn) {
     let (old, new) = (Cd::new(lab, 1), Cd::new(lab, 3));
     let hardware = ["--disk-bus", bus, "--driver-cd", &old.path];
     let image = TinyImage::find_for_pc().checking_little();
@@ -95,7 +96,12 @@ pub fn reads_through_a_takeover(lab: &TestLab, bus: &str) {
     let gone_on = system.kill_active(&stream, "h1");
     reads_twice_more();
     assert_eq!(shell(lab, "touch /end; sort -u /sums"), new.sum);
+    (system, stream, gone_on)
+}
 
+fn reads_through_a_takeover(lab: &TestLab, bus: &str) {
+    let (system, stream, gone_on) = changes_and_takes_over(lab, bus);
+    let old = Cd::new(lab, 1);
     // The next QEMU starts with an empty drive.
     assert_eq!(change(system.pool, "h2", &["none"]).message, "the driver CD of tiny is ejected");
     system.bring_back(&stream, &gone_on);

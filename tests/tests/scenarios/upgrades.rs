@@ -169,6 +169,22 @@ fn two_hosts_without_a_third_vote_are_upgraded_and_the_command_follows_each_step
 }
 
 #[test]
+fn the_console_shows_a_waiting_update_and_why_its_installation_has_failed() {
+    let lab = TestLab::bare(3);
+    let (hosts, _third) = install_pool(&lab, Machine::install);
+    for host in &hosts {
+        host.run(OFFER_SYSTEM_UPDATE).unwrap();
+        host.ok("touch /run/fail");
+        // The programs of `package --test-build` read the console from the checkout.
+        let copy = r#"cd "$0/.."; mkdir -p "$1$PWD/crates/ev-console"; cp -r --parents console/dist/site "$1$PWD""#;
+        let mut command = std::process::Command::new("sh");
+        assert!(command.args(["-ec", copy, env!("CARGO_MANIFEST_DIR")]).arg(host.root()).status().unwrap().success());
+    }
+    let invited = serde_json::from_value(json(&hosts[0], "ev user-add anna --role administrator").unwrap()).unwrap();
+    ev_tests::use_console_as(&lab, "h3", invited, "upgrade.js", "");
+}
+
+#[test]
 fn a_changed_repository_and_a_package_that_is_two_releases_ahead_are_refused() {
     let lab = TestLab::bare(1);
     let host = install_host(&lab, "h1", |host, package| host.install_as(package, "0.0.1"));

@@ -270,4 +270,12 @@ mod tests {
         let request = Request::builder().body(Body::from(body)).unwrap();
         assert!(whole::<CompareDisksHere>("db01".to_owned(), request).await.is_ok());
     }
+
+    #[tokio::test]
+    async fn a_word_may_have_capital_letters_and_outer_spaces() {
+        let request = Request::builder().body(Body::from(r#"{"desired":" Force-Off"}"#)).unwrap();
+        let read = whole::<ChangePower>(" db01 ".to_owned(), request).await.unwrap();
+        assert_eq!(read.vm, "db01");
+        assert_eq!(serde_json::to_value(read.change.desired).unwrap(), "force-off");
+    }
 }

@@ -36,3 +36,11 @@ fn a_guest_with_ide_and_the_old_adapter_loses_no_write_in_a_takeover() {
     Protected { lab: &lab, pool: system.pool, vm: system.vm }.assert_nothing_lost(load);
     system.unnoticed(stream, &["h1", "h2"]);
 }
+
+#[test]
+fn a_changed_cd_is_read_through_a_takeover() {
+    let lab = TestLab::up(2, 1);
+    let (system, stream, _) = crate::cds::changes_and_takes_over(&lab, "sata");
+    system.assert_runs_with("h2", KVM);
+    system.unnoticed(stream, &["h1", "h2"]);
+}
