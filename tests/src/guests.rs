@@ -142,6 +142,12 @@ impl TinyImage {
         Self { memory_mib: BUSY_MEMORY_MIB, ..self.checking_little() }
     }
 
+    /// The same guest, in which `devmem` can read the firmware's memory.
+    #[must_use]
+    pub fn showing_firmware(self) -> Self {
+        Self { work: "ev.memory=4/200 nopat", ..self }
+    }
+
     /// The same guest, which writes [`crate::BESIDE_LOAD`] on its disk all the time instead of verifying memory.
     #[must_use]
     pub fn writing(self) -> Self {

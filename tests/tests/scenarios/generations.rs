@@ -13,7 +13,7 @@ const READ: &str = r#"at=$(cat /sys/firmware/acpi/tables/SSDT* | hexdump -v -e '
 #[test]
 fn the_id_outlasts_a_takeover_at_level_3_and_changes_when_disks_go_back() {
     let lab = TestLab::up(2, 1);
-    let image = TinyImage::find_for_pc().checking_little();
+    let image = TinyImage::find_for_pc().showing_firmware();
     // With IDE, it has a BIOS. Linux does not show the memory in which UEFI keeps the ID.
     let (system, stream) =
         System::start_in(&lab, Pool::create(&lab), &image, 1, &["--windows", "--disk-bus", "ide"]).with_client();
@@ -36,7 +36,7 @@ fn the_id_outlasts_a_takeover_at_level_3_and_changes_when_disks_go_back() {
         ("tiny", "vm-snapshot tiny", false),
         ("tiny", "snapshot-revert tiny old", true),
         ("tiny", &format!("backup-restore {backup} --over"), true),
-        ("clone", "snapshot-clone tiny old --name clone", true),
+        ("clone", "snapshot-clone tiny old clone", true),
         ("copy", &format!("backup-restore {backup} --name copy"), true),
     ] {
         run(&format!("{command} --wait"));
