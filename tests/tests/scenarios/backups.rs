@@ -6,7 +6,7 @@ mod places;
 mod restores;
 mod series;
 mod targets;
-mod thief;
+pub mod thief;
 
 use std::path::Path;
 use std::time::Duration;

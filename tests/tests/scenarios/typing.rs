@@ -38,7 +38,7 @@ fn an_appliance_gets_its_size_a_note_and_a_schedule_that_a_token_cannot_fill() {
         "every Monday, Tuesday, Wednesday at 14:00 (UTC)"
     );
     let token: TokenCreated = pool.json("h1", &["token-create", "--role", "Administrator"]);
-    pool.ev_with("h1", &token.token, &["schedule-run", "nightly"]).unwrap();
+    crate::backups::thief::with_token(pool, &token.token, "schedule-run nightly").unwrap();
     let backup = eventually("the backup", Duration::from_secs(90), || {
         pool.json::<Vec<BackupView>>("h1", &["backup-list"]).pop().ok_or_else(|| "none".to_owned())
     });

@@ -21,7 +21,7 @@ pub(super) fn rows(pool: Pool<'_>, line: &str) -> Vec<Value> {
 }
 
 /// Runs `ev` through the network, with a token.
-pub(super) fn with_token(pool: Pool<'_>, token: &str, line: &str) -> Result<String, String> {
+pub fn with_token(pool: Pool<'_>, token: &str, line: &str) -> Result<String, String> {
     let arguments: Vec<&str> = ["--pool", "10.10.0.11"].into_iter().chain(line.split(' ')).collect();
     pool.ev_with("h1", token, &arguments).map_err(|failure| failure.to_string())
 }
