@@ -32,14 +32,22 @@ pub fn show(call: &Call, hash: &str) -> Result<LibraryView, ApiError> {
         return refuse(ErrorCode::NotFound, format!("there is no file {hash} in the library"), "upload it");
     };
     let nameless = || LibraryView { name: hash.to_owned(), blake3: hash.to_owned(), size_bytes: metadata.len() };
-    Ok(known(&call.state()).remove(hash).unwrap_or_else(nameless))
+    let file = known(&call.state()).remove(hash).unwrap_or_else(nameless);
+    if file.size_bytes != metadata.len() {
+        return refuse(
+            ErrorCode::NotFound,
+            format!("the library's copy of {} is damaged", file.name),
+            "upload it again",
+        );
+    }
+    Ok(file)
 }
 
 /// How much of a file has arrived.
 pub fn show_upload(call: &Call, hash: &str) -> UploadView {
     // In this order: an upload that ends in between is complete.
     let upload = call.app.unfinished_files.view(hash);
-    if call.app.library.has(hash) { UploadView::Complete } else { upload }
+    if show(call, hash).is_ok() { UploadView::Complete } else { upload }
 }
 
 /// Lets a request bring a file, or the rest of one. [`received`] follows.
