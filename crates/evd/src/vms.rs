@@ -6,6 +6,7 @@ mod fetch;
 pub mod found;
 pub mod kept;
 mod leave;
+mod library_files;
 pub mod load;
 pub mod old_data;
 pub mod process;

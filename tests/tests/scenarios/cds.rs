@@ -170,3 +170,37 @@ fn a_cd_that_is_cut_short_is_fetched_again_or_raises_an_alert() {
     until_whole();
     until_alert(pool, "copy of 1.iso is damaged", false);
 }
+
+#[test]
+fn a_cd_that_a_stalled_standby_lacks_neither_ends_level_3_nor_stops_a_restart() {
+    let lab = TestLab::up(2, 1);
+    let (old, new) = (Cd::new(&lab, 1), Cd::new(&lab, 2));
+    let image = TinyImage::find_for_pc().checking_little();
+    let (system, stream) =
+        System::start_in(&lab, Pool::create(&lab), &image, 1, &["--driver-cd", &old.path]).with_client();
+    let evd = lab.processes("h2").unwrap().into_iter().find(|process| process.program == "evd").unwrap();
+    let signal =
+        |name: &str| assert!(Command::new("kill").args([name, &evd.pid.to_string()]).status().unwrap().success());
+    signal("-STOP");
+    eventually("h2 to be silent", LIMIT, || {
+        let view: ev_api::pool::PoolView =
+            system.pool.try_json("h1", &["pool-show"]).map_err(|error| error.to_string())?;
+        let is_silent = view.master.as_deref() == Some("h1") && view.members.iter().any(|one| !one.reachable);
+        is_silent.then_some(()).ok_or_else(|| format!("{:?}", view.members))
+    });
+    let job = change(system.pool, "h1", &[&new.path]);
+    assert!(job.state == JobState::Failed && job.message.contains("h2 lacks 2.iso"), "{job:?}");
+    old.assert_is_in_guest(&lab);
+    drop(stream);
+
+    lab.kill("h1").unwrap();
+    signal("-CONT");
+    system.pool.wait_vm("h2", "tiny", "to run on h2", LIMIT, |vm| vm.active.as_deref() == Some("h2"));
+    shell(&lab, "true");
+    lab.kill_guest("h2", "tiny");
+    until_printed(&lab, "cat /dev/sr0 2>&1 | grep -c 'No medium'", "1");
+    assert!(system.pool.vm("h2", "tiny").troubles.concat().contains("2.iso is damaged or missing"));
+    lab.start("h1").unwrap();
+    new.assert_is_in_guest(&lab);
+    system.protected("h2");
+}

@@ -128,6 +128,7 @@ impl Am {
         let nics = self.connect_nics(&hold).await;
         let mut spec = GuestSpec::of_vm(self.vm(), paths, crate::config::qemu_user(&self.config));
         spec.control_group.clone_from(&self.config.control_group);
+        super::cds::leave_out_missing(&mut spec);
         if let Err(why) = super::level3::track_memory(&mut spec) {
             tracing::warn!(why, "the guest's memory can't be tracked, so that this start of it can't be at Level 3");
         }

@@ -6,8 +6,10 @@ use std::time::Instant;
 
 use ev_core::authority::Power;
 use ev_core::vm::CdDrive;
-use ev_vm::QmpError;
 use ev_vm::cds::{self, CdError, CdNames};
+use ev_vm::lacks::Lack;
+use ev_vm::spec::BootSource;
+use ev_vm::{GuestSpec, QmpError};
 use ev_wire::am::{AmAnswer, CdOrder};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -104,6 +106,19 @@ impl Am {
                 let _ = answer.send(why.map_or(AmAnswer::UnderWay, AmAnswer::Refused));
             }
         }
+    }
+}
+
+/// Empties the drives whose CDs `evd` could not fetch, so that the guest can boot. It gets them when they arrive.
+pub(super) fn leave_out_missing(spec: &mut GuestSpec) {
+    if Lack::LibraryFile.text(&spec.paths.run_dir).is_none() {
+        return;
+    }
+    if spec.trays.contains(&CdDrive::First) && matches!(&spec.boot, BootSource::Iso(cd) if !cd.exists()) {
+        spec.boot = BootSource::Disk;
+    }
+    if spec.trays.contains(&CdDrive::Second) {
+        spec.driver_cd.take_if(|cd| !cd.exists());
     }
 }
 

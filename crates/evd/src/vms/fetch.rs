@@ -1,11 +1,9 @@
 //! Library files that a VM needs, fetched from whichever host has them.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use ev_core::vm::LibraryFile;
-use ev_vm::lacks::Lack;
 use ev_wire::peer::{PeerRequest, PeerResponse};
 
 use super::Shared;
@@ -13,8 +11,6 @@ use crate::stores::library::LibraryError;
 
 /// How long a host may take for one part.
 const PART_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a whole file was fetched, but could not be kept.
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(600);
 
 /// Why a file is not here yet.
 #[derive(Debug, thiserror::Error)]
@@ -38,24 +34,16 @@ pub async fn ensure(shared: &Shared, file: &LibraryFile) -> Result<(), FetchErro
     fetch(shared, file, false).await
 }
 
-/// Replaces the copies that have a wrong length. The VM has an alert while that fails.
-pub async fn repair(shared: Shared, files: Vec<LibraryFile>, run_dir: PathBuf) {
-    let mut failure = None;
-    for file in &files {
-        let Ok(path) = shared.app.library.path(&file.blake3) else { continue };
-        if tokio::fs::metadata(path).await.is_ok_and(|own| own.len() != file.size_bytes) {
-            failure = fetch(&shared, file, true).await.err().map(|error| (&file.name, error)).or(failure);
-        }
-    }
-    let text = failure.as_ref().map(|(name, error)| match error {
-        FetchError::Nowhere { .. } => format!(
-            "this host's copy of {name} is damaged, and no host that answers has a whole one. Upload the file again, or eject it"
-        ),
-        FetchError::Library(error) => format!("this host's copy of {name} is damaged, and could not be replaced: {error}"),
-    });
-    Lack::LibraryFile.record(&run_dir, text.as_deref());
-    if matches!(failure, Some((_, FetchError::Library(_)))) {
-        tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+/// Fetches the file if this host's copy has a wrong length. With `also_missing`, also if there is none.
+///
+/// # Errors
+/// As [`ensure`].
+pub async fn repair(shared: &Shared, file: &LibraryFile, also_missing: bool) -> Result<(), FetchError> {
+    match tokio::fs::metadata(shared.app.library.path(&file.blake3)?).await {
+        Ok(own) if own.len() != file.size_bytes => fetch(shared, file, true).await,
+        Err(error) if also_missing && error.kind() == std::io::ErrorKind::NotFound => fetch(shared, file, false).await,
+        // A disk that can't be read has its own alert.
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

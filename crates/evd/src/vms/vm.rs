@@ -18,11 +18,11 @@ use ev_core::vm::Vm;
 use ev_storage::durable;
 use ev_wire::am::{AmAnswer, AmCall, AmConfig};
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::am_config::am_config;
+use super::library_files::LibraryFiles;
 use super::old_data::Attempts;
-use super::{Shared, fetch, kept, process, replaced};
+use super::{Shared, kept, process, replaced};
 use crate::stores::files;
 use crate::uplinks::mtu_of;
 
@@ -35,8 +35,6 @@ const RETRY_FIRST: Duration = Duration::from_millis(500);
 const RETRY_LAST: Duration = Duration::from_secs(30);
 /// A started AM has so long to take its lock before another start is tried.
 const START_GRACE: Duration = Duration::from_secs(5);
-/// How often the lengths of the VM's library files are checked.
-const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Work {
     pub(super) shared: Shared,
@@ -55,9 +53,7 @@ pub(super) struct Work {
     log_warned: bool,
     /// The bridges that were made for its NICs.
     bridges: BTreeSet<String>,
-    /// Replaces damaged library files. The AM must get its news meanwhile.
-    repair: Option<JoinHandle<()>>,
-    repair_due: Instant,
+    library_files: LibraryFiles,
     /// The last logged reason why the VM's AM does not end.
     pub(super) busy: Option<String>,
     pub(super) old_data: Attempts,
@@ -78,8 +74,7 @@ pub async fn run(shared: Shared, id: VmId) {
         leaving_since: None,
         log_warned: false,
         bridges: BTreeSet::new(),
-        repair: None,
-        repair_due: Instant::now(),
+        library_files: LibraryFiles::default(),
         busy: None,
         old_data: Attempts::default(),
     };
@@ -197,23 +192,17 @@ impl Work {
             self.tell(vm).await?;
         }
         let reload = written?;
-        let has_files = || vm.library_files().iter().all(|file| self.shared.app.library.has(&file.blake3));
         // A bridge that no NIC needs can be removed meanwhile.
         self.bridges.retain(|bridge| vm.config.nics.iter().any(|nic| nic.bridge == *bridge));
         let has_bridges = vm.config.nics.iter().all(|nic| self.bridges.contains(&nic.bridge));
-        if !alive || reload || !has_files() || !has_bridges {
+        if !alive || reload || !self.library_files.are_ready(&self.shared, vm) || !has_bridges {
             self.prepare(vm).await?;
             self.bridges = vm.config.nics.iter().map(|nic| nic.bridge.clone()).collect();
         }
         if !alive && self.shared.member.may_start_ams() {
             self.start(vm).await?;
         }
-        // After the start, because a damaged CD must not hold the VM up.
-        if self.repair.as_ref().is_none_or(JoinHandle::is_finished) && Instant::now() >= self.repair_due {
-            self.repair_due = Instant::now() + REPAIR_INTERVAL;
-            let files = vm.library_files().into_iter().cloned().collect();
-            self.repair = Some(tokio::spawn(fetch::repair(self.shared.clone(), files, run)));
-        }
+        self.library_files.watch(&self.shared, vm, &run);
         Ok(())
     }
 
@@ -241,10 +230,8 @@ impl Work {
         Ok(before.is_none_or(|before| AmConfig { vm: config.vm.clone(), ..before } != config) && !same)
     }
 
-    async fn prepare(&self, vm: &Vm) -> anyhow::Result<()> {
-        for file in vm.library_files() {
-            fetch::ensure(&self.shared, file).await?;
-        }
+    async fn prepare(&mut self, vm: &Vm) -> anyhow::Result<()> {
+        self.library_files.prepare(&self.shared, vm).await?;
         let Some(links) = &self.shared.links else { return Ok(()) };
         let state = self.shared.member.state();
         for nic in &vm.config.nics {

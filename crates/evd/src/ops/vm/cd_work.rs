@@ -61,7 +61,7 @@ pub(super) async fn carry_out(
             }
             let needs_consent = !is_forced && vm.config.cd_in(drive).is_some();
             if needs_consent && !asking.until_done(None, CdOrder::Release(drive), RELEASE_TIME_MAX).await? {
-                let hint = "unmount the CD in the guest and try again, or eject it by force (ev vm-set --force-eject)";
+                let hint = "unmount the CD in the guest and try again, or eject it by force (add --force-eject to the command)";
                 return refuse(ErrorCode::Refused, "the guest has locked the drive", hint);
             }
             Ok(())
@@ -106,7 +106,10 @@ impl Asking<'_> {
         loop {
             let state = self.call.state();
             let vm = resolve::vm_by_id(&state, self.id)?;
-            let is_away = |host: HostId| !self.call.member.is_online(host) || state.is_at_rest(host);
+            // A standby whose `evd` is silent still protects the guest. It could not with a CD that it lacks.
+            let is_away = |host: HostId| {
+                (!self.call.member.is_online(host) || state.is_at_rest(host)) && vm.authority.memory != Some(host)
+            };
             if vm.authority.power == Power::Off || !vm.config.has_tray(self.drive) || host.is_some_and(is_away) {
                 return Ok(true);
             }
