@@ -83,6 +83,10 @@ impl Backups {
     pub fn key_for_browsing(&self, backup: &str) -> Option<TaskKey> {
         let (mut tasks, name) =
             (self.tasks.lock().unwrap_or_else(PoisonError::into_inner), format!("{BROWSING}{backup}"));
+        // A failure that nobody has waited for can be out of date.
+        tasks.retain(|key, (asked, news)| {
+            !key.1.starts_with(BROWSING) || news.has_changed().is_ok() || asked.elapsed() < RESTED_MIN
+        });
         if let Some(key) = tasks.keys().find(|key| key.1 == name) {
             return Some(key.clone());
         }
@@ -130,7 +134,7 @@ impl Backups {
             asked.elapsed() < if key.1.starts_with(BROWSING) { UNBROWSED_MAX } else { UNASKED_MAX }
         });
         let is_needed =
-            |scope| is_needed(scope) || tasks().keys().any(|key| key.0 == scope && key.1.starts_with(BROWSING));
+            |scope| is_needed(scope) || tasks().keys().any(|key| key.0 == scope && scope.as_u64_pair().0 != 0);
         for entry in std::fs::read_dir(&self.folder).into_iter().flatten().flatten() {
             if !entry.file_name().to_string_lossy().parse::<Uuid>().is_ok_and(is_needed)
                 && let Err(error) = durable::remove_all(&entry.path())
@@ -172,4 +176,24 @@ pub async fn run(order: &Order, tell: &Teller, guests_group: Option<&Path>) -> R
     };
     let _ = tokio::time::timeout(EXIT_TIMEOUT, child.wait()).await;
     end
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_browsed_backup_that_failed_unwatched_is_opened_anew_and_leaves_no_folder() {
+        let folder = tempfile::tempdir().unwrap();
+        let backups = Backups::new(folder.path().to_owned());
+        let key = backups.key_for_browsing("one").unwrap();
+        std::fs::create_dir(backups.folder(key.0)).unwrap();
+        backups.ask(key.clone(), |_| async { Err(failure("stalled")) });
+        backups.sweep(|_| false);
+        assert!(backups.folder(key.0).exists());
+        tokio::time::sleep(RESTED_MIN).await;
+        assert_ne!(backups.key_for_browsing("one").unwrap(), key);
+        backups.sweep(|_| false);
+        assert!(!backups.folder(key.0).exists());
+    }
 }
