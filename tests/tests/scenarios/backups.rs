@@ -273,3 +273,33 @@ fn a_person_backs_a_vm_up_and_restores_it_in_the_console() {
     use_console(&lab, "q1", pool, "anna", "backups.js", text(&lab.outside("backups")));
     assert_ne!(pool.vm("h1", "copy").uuid, pool.vm("h1", "tiny").uuid);
 }
+
+#[test]
+fn a_backup_keeps_its_schedule_in_a_target_that_returns_and_ctrl_c_cancels_a_fetch() {
+    let lab = TestLab::up(1, 0);
+    let (pool, folder) = (Pool::create(&lab), lab.outside("backups"));
+    let run = |line: &str| pool.ok("h1", &line.split(' ').collect::<Vec<_>>());
+    let backup = || eventually("the backup", LIMIT, || listed(pool).pop().ok_or_else(|| "none".to_owned()));
+    let has_ended = || {
+        eventually("the end of the jobs", LIMIT, || {
+            let jobs = run("job-list");
+            if jobs.contains("under-way") { Err(jobs) } else { Ok(jobs) }
+        })
+    };
+    let (add, key) = (format!("backup-target-add nas {}/nas", text(&folder)), folder.join("key"));
+    std::fs::create_dir(folder.join("nas")).unwrap();
+    run("vm-create till --memory 64 --disk 16M");
+    std::fs::write(&key, run(&add)).unwrap();
+    run("schedule-add nightly backup --vm till --to nas --every month");
+    run("schedule-run nightly");
+    let id = backup().id;
+    has_ended();
+    run("backup-target-remove nas --yes");
+    run(&format!("{add} --key-file {}", text(&key)));
+    assert_eq!(backup().schedule.as_deref(), Some("nightly"));
+
+    lend_kernel(&lab, "h1");
+    let fetch = ["--signal=INT", "6", "ev", "backup-files", &id, "/a", "--into"];
+    let output = lab.command("h1", "timeout").unwrap().args(fetch).arg(folder.join("a.tar")).output().unwrap();
+    assert!(!folder.join("a.tar.part").exists() && has_ended().contains("cancel"), "{output:?}");
+}

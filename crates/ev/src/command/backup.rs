@@ -11,7 +11,7 @@ use ev_api::backup::{
 use ev_api::client::Client;
 use ev_api::note::NoteSet;
 use ev_api::routes::{
-    DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, KeepBackup, ListBackupTargets, ListBackups,
+    CancelJob, DeleteBackup, DownloadBackupFiles, ExtractBackupFiles, KeepBackup, ListBackupTargets, ListBackups,
     ListDeletedBackups, MakeBackup, ReleaseBackup, RestoreBackup, RestoreBackups, RevertToBackup, SetBackupNote,
     ShowVm, UndeleteBackup, VerifyBackups,
 };
@@ -236,8 +236,19 @@ async fn restore_all(
 }
 
 async fn files(client: &Client, format: Format, id: String, which: BackupFiles, path: &Path) -> Result<(), Failure> {
-    let mut file = Target::new(path)?;
+    let file = Target::new(path)?;
     let job = client.ask(ExtractBackupFiles { id, which }).await?.job.unwrap_or_default();
+    eprintln!("The host reads the files as job {job}. Ctrl+C cancels it.");
+    tokio::select! {
+        fetched = fetch(client, format, job, file, path) => return fetched,
+        Ok(()) = tokio::signal::ctrl_c() => {}
+    }
+    // Restores would wait for a job whose files nobody wants.
+    client.ask(CancelJob { job: job.to_string() }).await?;
+    Err(Failure::local(format!("job {job} is cancelled, and {} was not written", path.display())))
+}
+
+async fn fetch(client: &Client, format: Format, job: u64, mut file: Target, path: &Path) -> Result<(), Failure> {
     outcome(&over(client, job, TO_THE_END, format).await?)?;
     let mut download = client.download(DownloadBackupFiles { job: job.to_string() }, 0).await?;
     while let Some(part) = download.next().await? {

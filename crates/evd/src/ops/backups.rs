@@ -23,6 +23,7 @@ use ev_core::backup_jobs::{Engine, Success};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Noted, Outcome, PoolState, Refusal};
+use ev_core::schedules::Made;
 use futures::future::BoxFuture;
 
 pub use deleted::is_expired;
@@ -70,13 +71,22 @@ pub fn list(call: &Call) -> Vec<BackupView> {
     let mut seen: Vec<_> =
         state.backups.iter().filter(|(_, one)| one.deleted.is_none() && call.sees(&state, one.vm)).collect();
     seen.sort_by_key(|(_, backup)| backup.unix_ms);
+    // A target that was added again does not say which schedule has made a backup.
+    let mut makers = std::collections::BTreeMap::new();
+    for (name, schedule) in &state.schedules {
+        for made in schedule.made.values().flatten() {
+            if let Made::Backup(id) = made {
+                makers.insert(id, name);
+            }
+        }
+    }
     let view = |(id, backup): (&BackupId, &Backup)| BackupView {
         id: id.to_string(),
         vm: state.vms.get(&backup.vm).map_or(&backup.vm_name, |vm| &vm.name).clone(),
         vm_uuid: backup.vm.0,
         target: backup.target.clone(),
         taken: timestamp(backup.unix_ms),
-        schedule: backup.schedule.clone(),
+        schedule: backup.schedule.as_ref().or(makers.get(id).copied()).cloned(),
         damaged: backup.is_leaving.then(|| "its deletion has begun".to_owned()).or_else(|| backup.damaged.clone()),
         pool: backup.pool.clone(),
         note: state.notes.of(&Noted::Backup(id.clone())),
@@ -99,6 +109,12 @@ pub async fn begin(call: &Call, vm: &str, how: BackupMake) -> Result<Done, ApiEr
 pub async fn keep(call: &Call, id: &str, is_kept: bool) -> Result<Done, ApiError> {
     let state = call.state();
     let (id, backup) = find(&state, id)?;
+    if backup.is_leaving {
+        return Err(ApiError::new(
+            ErrorCode::Refused,
+            format!("the deletion of backup {} has begun already", id.short()),
+        ));
+    }
     change(call, &backup.target, BackupChange::Keep { id, is_kept }).await
 }
 
