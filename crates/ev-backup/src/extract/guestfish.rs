@@ -22,6 +22,8 @@ const INSIDE: &str = "/var/tmp";
 pub const DISKS: &str = "disks";
 pub const OUTPUT: &str = "output";
 const HOME: &str = "home";
+/// What libguestfs says then.
+const VM_HAS_ENDED: [&str; 2] = ["appliance closed the connection", "call launch before"];
 /// A longer answer is a failure.
 const ANSWER_MAX_BYTES: u64 = 1 << 20;
 
@@ -107,6 +109,9 @@ impl Guestfish {
         self.turns.fetch_add(1, SeqCst);
         let answer = answer?;
         match answer.split_once("libguestfs: error: ") {
+            Some((_, why)) if VM_HAS_ENDED.iter().any(|sign| why.contains(sign)) => Err(io::Error::other(
+                "the small VM of guestfish has ended. If that happens again, run libguestfs-test-tool on this host",
+            )),
             Some((_, why)) => Err(io::Error::other(quote(why))),
             None => Ok(answer.strip_suffix('\n').unwrap_or(&answer).to_owned()),
         }

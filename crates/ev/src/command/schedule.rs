@@ -21,7 +21,7 @@ pub async fn run(client: &Client, format: Format, command: ScheduleCommand) -> R
         ScheduleCommand::Run { name } => {
             let all = client.ask(RunSchedule { name }).await?;
             output::show(format, &all, |all| {
-                format!("Jobs begun: {}. ev job-list shows the progress", all.jobs.len())
+                format!("Jobs under way: {}. ev job-list shows the progress", all.jobs.len())
             })?;
             if !all.failures.is_empty() {
                 return Err(Failure::local(all.failures.join(". ")));

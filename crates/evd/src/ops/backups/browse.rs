@@ -42,7 +42,7 @@ pub async fn list(
         match asked.map_err(|error| internal("asking for a folder", &error))? {
             (Some(listing), _) => return view(listing),
             (None, is_open) if begun.elapsed() > WAIT_MAX => {
-                let work = if is_open { "reading from" } else { "starting a small VM that opens the backup in" };
+                let work = if is_open { "reading from" } else { "opening the backup in" };
                 return Ok(BrowseView {
                     waiting: Some(format!("{host} is {work} {}", backup.target)),
                     ..BrowseView::default()
