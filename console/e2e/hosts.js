@@ -41,7 +41,7 @@ for (const warning of await page.locator(".hosts details").all()) {
 console.log("each member has its version, and the plan of an upgrade is shown");
 await page
   .getByRole("region", { name: "Versions" })
-  .getByRole("row", { name: /^q1 \d/ })
+  .getByRole("row", { name: /^q1 unknown \d/ })
   .waitFor(within(30));
 await page.getByRole("button", { name: "Look for upgrades" }).click();
 await page.getByText("It is unknown whether there are updates for h1 and h2.").waitFor(within(30));
