@@ -92,7 +92,7 @@ fn debian_that_had_virtio_disks_boots_and_its_clone_has_a_network() {
     let pool = Pool::of(&lab);
     pool.ok("h1", &["vm-shutdown", "shop", "--wait"]);
     pool.ok("h1", &["vm-snapshot", "shop", "--name", "first", "--wait"]);
-    pool.ok("h1", &["snapshot-clone", "shop", "first", "--name", "copy", "--wait"]);
+    pool.ok("h1", &["snapshot-clone", "shop", "first", "copy", "--wait"]);
     pool.ok("h1", &["vm-start", "copy"]);
     let said =
         eventually("a login", LIMIT, || by_ssh(&lab, &folder.path().join("key"), "cat /sys/class/net/e*/address"));
