@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ev_api::ErrorCode;
 use ev_core::jobs::Look;
 use ev_core::pool::{Author, Command, Job};
 use ev_failpoint::{Step, takes};
@@ -54,14 +55,18 @@ pub async fn run(app: Arc<App>, member: Arc<Member>) {
 
 /// As the one who asked for it.
 async fn do_part(app: Arc<App>, member: Arc<Member>, number: u64, job: Job) {
-    let call = Call::of_master(app, Arc::clone(&member), job.by.unwrap_or(Author::Pool));
+    let call = Call::of_master(app, Arc::clone(&member), job.by.clone().unwrap_or(Author::Pool));
     let (is_done, text) = match carry_out(&call, job.vm, &job.kind, number).await {
         Ok(None) => return,
         Ok(Some(text)) => (true, text),
-        Err(error) => {
-            let hint = error.hint.map_or_else(String::new, |hint| format!("; {hint}"));
-            (false, format!("{}{hint}", error.message))
-        }
+        Err(error) => match how_far(&member, &member.state(), &job) {
+            // The state says what has become of the missing object. `run` would note the same text.
+            Look::Failed(text) if error.error == ErrorCode::NotFound => (false, text),
+            Look::Failed(_) | Look::UnderWay(_) | Look::Done(_) => {
+                let hint = error.hint.map_or_else(String::new, |hint| format!("; {hint}"));
+                (false, format!("{}{hint}", error.message))
+            }
+        },
     };
     let is_open = || member.state().jobs.get(&number).is_some_and(|job| job.end.is_none());
     loop {
