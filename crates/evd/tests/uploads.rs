@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use ev_api::ErrorCode;
 use ev_api::client::ClientError;
-use ev_api::library::{ImageState, ImageUpload, LibraryUpload, OnHost, UploadView};
+use ev_api::library::{ImageState, ImageUpload, LibraryUpload, LibraryView, OnHost, UploadView};
 use ev_api::route::Route;
 use ev_api::routes::{
     CreateVm, ListTokens, RevokeToken, ShowImage, ShowImageUpload, ShowLibraryFile, ShowLibraryUpload, UploadImage,
     UploadLibraryFile,
 };
 use ev_api::upload::{body, file_body};
-use ev_api::vm::{DiskSpec, VmCreate};
+use ev_api::vm::{BootSpec, DiskSpec, VmCreate};
 use ev_core::vm::{DiskFormat, Firmware, GuestSystem, NicModel};
 use ev_image::Packed;
 use ev_image::ovf::{self, ExportedFile, Machine, MachineDisk, OwnSettings};
@@ -111,6 +111,18 @@ async fn a_library_file_that_was_cut_off_anywhere_continues_there() {
     assert_eq!((file.name.as_str(), file.size_bytes), ("a.iso", LENGTH.try_into().unwrap()));
     assert!(std::fs::read(host.state().join("library").join(&hash)).unwrap() == content, "the content is the same");
     assert_eq!(host.local().ask(question()).await.unwrap(), UploadView::Complete);
+}
+
+#[tokio::test]
+async fn a_vm_gets_the_true_size_of_a_cd_although_the_client_names_a_wrong_one() {
+    let host = Host::start(1);
+    host.create_pool().await;
+    let content = content();
+    let hash = blake3::hash(&content).to_hex().to_string();
+    let whole = send(&host, library_file(&hash, None), &content, 0).await.unwrap();
+    let boot = BootSpec::Iso { iso: LibraryView { size_bytes: 0, ..whole.clone() } };
+    host.local().ask(CreateVm { new: VmCreate { boot, ..small_vm("till") } }).await.unwrap();
+    assert_eq!(host.local().ask(ShowLibraryFile { hash }).await.unwrap(), whole);
 }
 
 #[tokio::test]

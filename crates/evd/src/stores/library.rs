@@ -78,6 +78,20 @@ impl Library {
         self.path(blake3).is_ok_and(|path| path.exists())
     }
 
+    /// The size of the file with this hash, for which a client has named `named_bytes`.
+    ///
+    /// If this host's copy has another length, only its hash shows which of the two is wrong. So this can read the whole file.
+    #[must_use]
+    pub fn true_size_bytes(&self, blake3: &str, named_bytes: u64) -> u64 {
+        let corrected = || {
+            let file = File::open(self.path(blake3).ok()?).ok()?;
+            let own_bytes = Some(file.metadata().ok()?.len()).filter(|bytes| *bytes != named_bytes)?;
+            let found = blake3::Hasher::new().update_reader(file).ok()?.finalize();
+            (found.to_hex().as_str() == blake3).then_some(own_bytes)
+        };
+        corrected().unwrap_or(named_bytes)
+    }
+
     /// Begins to take in the file with this hash.
     ///
     /// # Errors
@@ -196,6 +210,17 @@ mod tests {
         assert_eq!(library.read_part(&hash, 3).unwrap().as_deref(), Some(&b"nel"[..]));
         assert_eq!(library.read_part(&hash, 6).unwrap().as_deref(), Some(&b""[..]));
         assert!(library.has(&hash));
+    }
+
+    #[test]
+    fn a_named_size_is_corrected_by_a_whole_copy_but_not_by_a_cut_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let library = Library::open(folder.path().to_owned()).unwrap();
+        let hash = blake3::hash(b"kernel").to_hex().to_string();
+        std::fs::write(folder.path().join(&hash), "kernel").unwrap();
+        assert_eq!([0, 6, 99].map(|named| library.true_size_bytes(&hash, named)), [6; 3]);
+        std::fs::write(folder.path().join(&hash), "ker").unwrap();
+        assert_eq!(library.true_size_bytes(&hash, 6), 6);
     }
 
     #[test]

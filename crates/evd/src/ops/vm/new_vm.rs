@@ -163,7 +163,9 @@ pub fn library_file(member: &Member, file: &LibraryView) -> Result<LibraryFile, 
         return Err(ApiError::new(ErrorCode::NotFound, format!("{} is not in the pool's library", file.name))
             .hint("upload it first; ev vm-create and ev vm-set do so automatically"));
     }
-    Ok(LibraryFile { name: file.name.clone(), blake3: file.blake3.clone(), size_bytes: file.size_bytes })
+    // Hosts would take their whole copies for damaged ones if the record had a wrong size.
+    let size_bytes = tokio::task::block_in_place(|| member.library.true_size_bytes(&file.blake3, file.size_bytes));
+    Ok(LibraryFile { name: file.name.clone(), blake3: file.blake3.clone(), size_bytes })
 }
 
 fn boot(member: &Member, spec: &BootSpec) -> Result<Boot, ApiError> {
