@@ -108,8 +108,7 @@ pub fn start(stall: Duration) {
     });
     thread::spawn(move || {
         watch(stall);
-        let text = format!("the work has made no progress for {} s. Check the target and its network", stall.as_secs());
-        end(fail(Cause::Stalled, text))
+        end(fail(Cause::Stalled, format!("the work has made no progress for {} s", stall.as_secs())))
     });
 }
 

@@ -100,6 +100,6 @@ impl Folder {
         }
         let why = quote(stat.messages.rsplit(": ").next().unwrap_or_default());
         let cause = if why.contains("Permission denied") { Cause::Denied } else { Cause::Stalled };
-        fail(cause, format!("{} no longer answers ({why}). Check the target and its network", self.location))
+        fail(cause, format!("{} no longer answers ({why})", self.location))
     }
 }

@@ -25,7 +25,8 @@ const DRIVE_ACTION: &str = "if the drive is too hot, repair the cooling. Otherwi
                             host-maintenance), and replace the drive";
 const DAMAGE_ACTION: &str = "check the target's drives, and make new backups (ev vm-backup). Try to restore each damaged backup \
                              as a new VM, and delete it only if that fails or you do not need it";
-const DELETION_ACTION: &str = "let the hosts delete files in the target, or keep more backups (ev schedule-set)";
+const DELETION_ACTION: &str = "remove the cause that the message names. If the target refuses deletions, let the hosts delete \
+                               files there, or keep more backups (ev schedule-set)";
 const TWICE_ACTION: &str = "switch the old machine off, and erase its disks before it joins a network again";
 const CLOCK_ACTION: &str = "run date on each host. Where it is wrong, install a time service (apt install chrony), and check that it \
                             reaches a time server (chronyc sources)";

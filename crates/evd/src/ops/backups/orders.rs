@@ -39,7 +39,6 @@ impl From<Fault> for ApiError {
             Cause::NoRepository => "check the location. Each host must have mounted a folder at the same path",
             Cause::OtherRepository => "mount the target's own drive there, or add this repository as another target",
             Cause::WrongKey => "the repository there opens only with its own recovery key (--key-file)",
-            Cause::Stalled | Cause::Unreachable if text.contains("Check the target") => return error,
             Cause::Stalled | Cause::Unreachable => "check the target, and the network to it",
             Cause::Unreadable => "check the target's drives, and the permissions of its files",
             Cause::Full => "make room in the target, for example with ev backup-delete",
