@@ -16,6 +16,8 @@ pub mod settings;
 pub mod targets;
 mod tidy;
 
+use std::collections::BTreeMap;
+
 use ev_api::backup::{BackupMake, BackupVerify, BackupView};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
@@ -23,7 +25,6 @@ use ev_core::backup_jobs::{Engine, Success};
 use ev_core::features::FeatureLevel;
 use ev_core::ids::VmId;
 use ev_core::pool::{Backup, BackupChange, BackupId, BackupWork, Command, JobKind, Noted, Outcome, PoolState, Refusal};
-use ev_core::schedules::Made;
 use futures::future::BoxFuture;
 
 pub use deleted::is_expired;
@@ -72,14 +73,8 @@ pub fn list(call: &Call) -> Vec<BackupView> {
         state.backups.iter().filter(|(_, one)| one.deleted.is_none() && call.sees(&state, one.vm)).collect();
     seen.sort_by_key(|(_, backup)| backup.unix_ms);
     // A target that was added again does not say which schedule has made a backup.
-    let mut makers = std::collections::BTreeMap::new();
-    for (name, schedule) in &state.schedules {
-        for made in schedule.made.values().flatten() {
-            if let Made::Backup(id) = made {
-                makers.insert(id, name);
-            }
-        }
-    }
+    let makers: BTreeMap<&BackupId, &String> =
+        state.schedules.iter().flat_map(|(name, schedule)| schedule.backups().map(move |id| (id, name))).collect();
     let view = |(id, backup): (&BackupId, &Backup)| BackupView {
         id: id.to_string(),
         vm: state.vms.get(&backup.vm).map_or(&backup.vm_name, |vm| &vm.name).clone(),

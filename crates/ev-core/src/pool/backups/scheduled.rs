@@ -31,7 +31,8 @@ impl Schedule {
         self.repository.as_ref().is_some_and(|own| present.is_none_or(|target| target.repository != *own))
     }
 
-    fn backups(&self) -> impl Iterator<Item = &BackupId> {
+    /// The backups that this schedule has made.
+    pub fn backups(&self) -> impl Iterator<Item = &BackupId> {
         self.made.values().flatten().filter_map(|made| if let Made::Backup(id) = made { Some(id) } else { None })
     }
 }
