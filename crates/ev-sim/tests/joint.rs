@@ -32,6 +32,11 @@ fn a_new_process_with_an_old_record_notices_that_the_only_good_replica_has_lost_
 }
 
 #[test]
+fn a_guest_gets_no_answer_of_a_disk_that_was_opened_again_while_the_gate_was_closed() {
+    _ = run(1_798_802_855_007_651);
+}
+
+#[test]
 fn no_forecast_for_a_failed_storage_promises_too_much() {
     let mut fates = Vec::new();
     for_each_seed(schedules(1_000), |seed| fates.extend(forecast(seed)));

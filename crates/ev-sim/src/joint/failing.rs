@@ -106,6 +106,10 @@ impl World {
         let node = &mut self.nodes[index];
         node.storage.kill_process(false, &mut self.rng);
         node.storage.start_process(geometry(), instance);
+        // Answers wait for the gate in the disk thread, and end with it. The next thread uses their numbers again.
+        if let Some(am) = &mut node.am {
+            am.answers.clear();
+        }
         if let Some(qemu) = &mut node.qemu
             && let Some((_, op)) = &mut qemu.asked
         {
