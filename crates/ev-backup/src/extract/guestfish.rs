@@ -141,6 +141,8 @@ fn command(request: &Request, folder: &Path) -> Command {
     let kvm = fs::metadata("/dev/kvm").map(|device| device.gid()).ok().filter(|group| *group != 0);
     let enter = format!(r#"mount --rbind "$0" {INSIDE} && cd {INSIDE} && exec "$@""#);
     let mut command = watchdog::command("unshare");
+    // With private mounts, which are the default, a drive that the host unmounts would stay mounted here.
+    command.arg("--propagation=slave");
     command.args(["--net", "--pid", "--mount-proc", "--kill-child", "sh", "-c", &enter]).arg(folder);
     command.args([
         "setpriv",
