@@ -8,6 +8,7 @@ use ev_backup::browse::{Entry, FileSystem, Listing, Question};
 use jiff::Timestamp;
 use rustix::fs::FileType;
 
+use super::orders::Fault;
 use super::{find, here, refused};
 use crate::errors::{internal, refuse};
 use crate::ops::Call;
@@ -34,9 +35,8 @@ pub async fn list(
         (file_system, path) => Question::Folder { file_system, path: path.unwrap_or_else(|| "/".to_owned()), offset },
     };
     loop {
-        let failed = |why: String| ApiError::new(ErrorCode::Refused, format!("{host}: {why}"));
-        let (mailbox, question) =
-            (here::browse(call, target, &id).map_err(|failure| failed(failure.text))?, question.clone());
+        let failed = |failure| Fault { host: host.clone(), failure: Some(failure) };
+        let (mailbox, question) = (here::browse(call, target, &id).map_err(failed)?, question.clone());
         let asked = tokio::task::spawn_blocking(move || Ok((question.ask(&mailbox)?, mailbox.exists()))).await;
         let asked: std::io::Result<_> = asked.unwrap_or_else(|error| Err(error.into()));
         match asked.map_err(|error| internal("asking for a folder", &error))? {
