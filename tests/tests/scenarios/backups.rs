@@ -1,5 +1,6 @@
 //! Backups of running guests, and the ways back from them.
 
+mod browsing;
 mod database;
 mod distance;
 mod places;
