@@ -26,7 +26,8 @@ async function find(words) {
 async function logged(words, seconds) {
   const [until, log] = [Date.now() + within(seconds).timeout, () => readFileSync(`${folder}/installer.log`, "utf8")];
   while (!log().includes(words)) {
-    assert.ok(Date.now() < until, `the installer has not logged ${words}:\n${log().slice(-4000)}`);
+    const canFollow = Date.now() < until && !log().includes("the copy has failed");
+    assert.ok(canFollow, `the installer has not logged ${words}:\n${log().slice(-4000)}`);
     await page.waitForTimeout(2000);
   }
 }

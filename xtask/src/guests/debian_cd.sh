@@ -19,7 +19,9 @@ for module in virtio_blk ext4 jbd2 mbcache crc16 crc32c_generic; do cp --parents
 qemu-img convert -O raw "$1" disk
 split --bytes 16M --numeric-suffixes=1000 --suffix-length 4 disk ../mirror/
 for part in ../mirror/*; do ! cmp --quiet --bytes 16M "$part" /dev/zero || rm "$part"; done
+# After each write, udev opens the partitions. Linux reads the partition table again only while none is open.
 cat >more/copy <<END
+trap 'logger the copy has failed' EXIT
 depmod
 modprobe -a virtio_blk crc32c_generic ext4
 for part in $(ls ../mirror | xargs); do
@@ -27,12 +29,15 @@ for part in $(ls ../mirror | xargs); do
 	dd if=/part of=/dev/vda bs=16M seek=\$((part - 1000))
 done
 sync
+udevadm settle
 blockdev --rereadpt /dev/vda
+udevadm settle
 mount -t ext4 /dev/vda2 /mnt
 debconf-get netcfg/get_hostname >/mnt/etc/hostname
 rm /mnt/etc/systemd/system/getty@tty1.service
 echo root:Secret-1 | chroot /mnt /usr/sbin/chpasswd
 umount /mnt
+trap - EXIT
 logger the system is copied
 reboot
 sleep 600
