@@ -8,6 +8,8 @@ use anyhow::Context;
 use ev_setup::proposal::{self, Proposed};
 use serde::Deserialize;
 
+use crate::container;
+
 /// Where the file is unless `--config` says otherwise.
 pub const DEFAULT_PATH: &str = "/etc/evenkeel/quorumd.toml";
 
@@ -58,6 +60,7 @@ fn reachable(address: IpAddr) -> anyhow::Result<IpAddr> {
 
 /// The address of the interface with the default route, or of the only interface.
 fn own_address() -> anyhow::Result<IpAddr> {
+    anyhow::ensure!(!container::is_inside(), container::NAME_THE_ADDRESS);
     let advice = "cannot tell at which address the hosts reach this machine. Run: ev-quorumd invite --address";
     let interfaces = ev_setup::interfaces::list().with_context(|| format!("{advice} ADDRESS"))?;
     match proposal::management(&interfaces, None) {

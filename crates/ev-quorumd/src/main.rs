@@ -2,6 +2,7 @@
 
 mod admin;
 mod config;
+mod container;
 mod daemon;
 mod enlist;
 mod files;
@@ -90,6 +91,9 @@ enum Output {
 fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     let config = Config::load(&arguments.config)?;
+    if container::is_inside() {
+        container::check_volume(&config.state_dir)?;
+    }
     match arguments.command {
         None => daemon::run(config),
         Some(Command::Invite { address }) => {
