@@ -58,6 +58,7 @@ pub use import::{ImageInfo, check_beginning, check_headers, create_target};
 pub use pack::{PackError, Packed, PackedFiles, PackedReader};
 pub use preview::{Found, Preview};
 pub use source::{Part, Source};
+pub use text::decode as decode_text;
 pub use unpack::write_sparsely;
 pub use upload::{Imported, ImportedImage};
 pub use vmx::VmxError;

@@ -10,7 +10,8 @@ const SHOWN_CHARACTERS_MAX: usize = 120;
 /// The text of a file, with `\n` at the end of each line.
 ///
 /// The bytes count for more than the encoding that the file names, because an editor changes only the bytes.
-pub(crate) fn decode(bytes: &[u8]) -> String {
+#[must_use]
+pub fn decode(bytes: &[u8]) -> String {
     let encoding = match bytes {
         [1..=0x7f, 0, 1..=0x7f, 0, ..] => UTF_16LE,
         [0, 1..=0x7f, 0, 1..=0x7f, ..] => UTF_16BE,
