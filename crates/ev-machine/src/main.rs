@@ -2,6 +2,7 @@
 
 mod encryption;
 mod first_boot;
+mod install;
 mod program;
 mod screen;
 mod terminal;
@@ -28,6 +29,8 @@ enum Command {
         #[arg(long)]
         watch: bool,
     },
+    /// Install this machine. It works only after a boot from the installer image, which runs it
+    Install,
     /// Finish an installation. systemd does this
     FirstBoot,
 }
@@ -39,6 +42,7 @@ fn main() -> ExitCode {
         Command::Unlock => encryption::unlock(),
         Command::Screen { watch: true } => screen::watch(),
         Command::Screen { watch: false } => screen::show(),
+        Command::Install => install::run(),
         Command::FirstBoot => first_boot::run(),
     };
     done.map_or_else(
