@@ -1,5 +1,7 @@
 //! Finds what this machine lacks to be a host, and a command that repairs it: `evd --check`, which `ev check` shows to people.
 
+mod encryption;
+
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -63,7 +65,10 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     let linux =
         linux(read("/proc/sys/kernel/osrelease").trim(), &read("/proc/version_signature"), &read("/etc/os-release"));
     let is_new = linux.result == CheckResult::Ok;
-    let mut findings = vec![linux];
+    let mut findings = match encryption::look(&config.state_dir) {
+        Ok(encryption) => vec![linux, encryption],
+        Err(not_mounted) => return vec![linux, not_mounted],
+    };
     findings.extend(guests(config, is_new).await);
     findings.extend([vlans(trial::vlans().await), detours(trial::tunnels().await)]);
     findings.extend([bridged_frames(firewall::find()), uplink_managers(config)]);
