@@ -163,7 +163,7 @@ fn long(parts: &Parts) -> Result<()> {
     parts.run("checking dependencies for known vulnerabilities", 300, dependencies::check_advisories);
     guests::machine::ensure()?;
     released::ensure()?;
-    packaging::build(Build::Release, &Repository::default())?;
+    packaging::build_with_image(Build::Release, &Repository::default())?;
     let mut run = Run::filtered("long", &tiers::long(), slowness)?;
     run.command.env("EV_TEST_PROGRAMS", Build::Release.programs(&["ev-lab"])?);
     parts.run("running the long tests with optimised programs", 4_200, || run.show());

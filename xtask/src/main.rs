@@ -1,10 +1,12 @@
 //! Everything a developer runs: `cargo xtask help`.
 
+mod arm64;
 mod bench;
 mod boot_loaders;
 mod changes;
 mod ci;
 mod console;
+mod container;
 mod demo;
 mod dependencies;
 #[cfg(test)]
@@ -12,6 +14,7 @@ mod everrun;
 mod faults;
 mod fuzz;
 mod guests;
+mod image;
 mod junit;
 mod kvm;
 mod needs;
@@ -136,10 +139,13 @@ enum Command {
     Pictures,
     /// Write the references of commands, settings and alerts in docs/reference again, from the programs
     Reference,
-    /// Build the Debian packages into target/packages, and a signed apt repository. Built on Debian 12, they are for Debian 12 and 13
+    /// Build the Debian packages and the container archives into target/packages, and a signed apt repository. Built on Debian 12, they are for Debian 12 and 13
     Package {
         #[command(flatten)]
         repository: repository::Repository,
+        /// Also make the installer image: a Debian 13 with the packages, for a stick or a virtual CD
+        #[arg(long)]
+        image: bool,
         /// Pack the build of the tests. That saves a build, but the packages are only good for scenarios
         #[arg(long, conflicts_with_all = ["folder", "url", "key"])]
         test_build: bool,
@@ -177,8 +183,13 @@ fn main() -> ExitCode {
         Command::Console => console::build(),
         Command::Pictures => demo::take_pictures(),
         Command::Reference => ci::write_reference(),
-        Command::Package { repository, test_build } => {
-            packaging::build(if test_build { Build::Shared } else { Build::Release }, &repository)
+        Command::Package { repository, image, test_build } => {
+            let build = if test_build { Build::Shared } else { Build::Release };
+            if image {
+                packaging::build_with_image(build, &repository)
+            } else {
+                packaging::build(build, &repository).map(drop)
+            }
         }
         Command::Ci => ci::all(),
         Command::Deny => dependencies::check(),

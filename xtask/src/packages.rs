@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 
 use crate::run::quiet;
 
+const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// Between two tries at what needs the network.
 const TRY_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(30)];
 
@@ -18,6 +19,16 @@ pub fn update_lists(options: &[String]) -> Result<()> {
     let update = || quiet(Command::new("apt-get").args(options).args(["update", "--quiet"]));
     with_patience(update).context("bringing the package lists up to date")?;
     Ok(())
+}
+
+/// Options with which apt also knows the packages for arm64. It gets lists of its own in `folder`, so this machine's stay as they are.
+pub fn with_arm64(folder: &Path) -> Result<Vec<String>> {
+    fs::create_dir_all(folder.join("partial"))?;
+    let lists = format!("Dir::State::Lists={}", folder.display());
+    let own = ["Dir::Cache::pkgcache=", "Dir::Cache::srcpkgcache=", "APT::Sandbox::User=root"];
+    let all = own.into_iter().chain(["APT::Architectures=amd64,arm64", &lists]);
+    let options: Vec<String> = all.map(|option| format!("--option={option}")).collect();
+    update_lists(&options).map(|()| options)
 }
 
 /// Does what needs the network, again after a pause when it failed: a package source may be away for a moment.
@@ -53,4 +64,55 @@ pub fn unpack(names: &[String], options: &[String], into: &Path) -> Result<()> {
         quiet(Command::new("dpkg-deb").arg("--extract").arg(entry?.path()).arg(into))?;
     }
     Ok(())
+}
+
+/// Downloads what the system in `root` needs to get these packages from the backports for its `release`.
+pub fn download_backports(release: &str, names: &[&str], root: &Path, into: &Path) -> Result<()> {
+    let (scratch, backports) = (tempfile::tempdir()?, format!("{release}-backports"));
+    let mut options = private_apt(scratch.path(), &debian_source()?, &[release, &backports])?;
+    options.push(format!("--option=Dir::State::Status={}", root.join("var/lib/dpkg/status").display()));
+    update_lists(&options)?;
+    let mut download = Command::new("apt-get");
+    download.args(options).arg(format!("--option=Dir::Cache::Archives={}", into.display()));
+    download.args(["install", "--yes", "--download-only", "--no-install-recommends", "--target-release", &backports]);
+    download.args(names);
+    with_patience(|| quiet(&mut download)).map(drop)
+}
+
+/// The address of the Debian archive that this machine installs from.
+pub fn debian_source() -> Result<String> {
+    let targets = quiet(Command::new("apt-get").args([
+        "indextargets",
+        "--format",
+        "$(CODENAME) $(COMPONENT) $(SITE) $(REPO_URI)",
+    ]))?;
+    let uri = targets.lines().find_map(|line| {
+        let words: Vec<&str> = line.split(' ').collect();
+        match words[..] {
+            ["bookworm", "main", _, uri] => Some(uri.to_owned()),
+            _ => None,
+        }
+    });
+    uri.context("the tests need packages from Debian's archive: add a package source for bookworm in /etc/apt")
+}
+
+/// Apt's options for lists of its own, so that the machine's set-up stays as it is.
+pub fn private_apt(folder: &Path, source: &str, suites: &[&str]) -> Result<Vec<String>> {
+    for name in ["lists/partial", "cache/archives/partial"] {
+        fs::create_dir_all(folder.join(name))?;
+    }
+    let list = folder.join("sources.list");
+    let lines: String =
+        suites.iter().map(|suite| format!("deb [signed-by={KEYRING}] {source} {suite} main\n")).collect();
+    fs::write(&list, lines).with_context(|| format!("writing {}", list.display()))?;
+    let option = |name: &str, path: &Path| format!("--option={name}={}", path.display());
+    Ok(vec![
+        option("Dir::Etc::SourceList", &list),
+        option("Dir::Etc::SourceParts", Path::new("/dev/null")),
+        option("Dir::State::Lists", &folder.join("lists")),
+        option("Dir::Cache", &folder.join("cache")),
+        "--option=APT::Sandbox::User=root".to_owned(),
+        // Else apt calls it a success when it got none of these lists. Of the machine's own, some may be out of order and not matter.
+        "--option=APT::Update::Error-Mode=any".to_owned(),
+    ])
 }

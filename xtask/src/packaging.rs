@@ -8,43 +8,85 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::programs::Build;
-use crate::repository::Repository;
+use crate::repository::{OWN_PACKAGES, Repository};
 use crate::run::{quiet, show, target, workspace};
 use crate::steps::step;
-use crate::{console, setup};
+use crate::{arm64, console, container, image, packages, setup};
 
 /// Whom `packaging/debian/control` names too.
 const MAINTAINER: &str = "The Evenkeel authors <evenkeel@localhost>";
 
-/// Sets up, builds everything that is in the packages, and packs it into `target/packages`.
-pub fn build(build: Build, repository: &Repository) -> Result<()> {
+/// Sets up, builds everything that is in the packages, and packs it into `target/packages`. Returns the repository's folder.
+pub fn build(build: Build, repository: &Repository) -> Result<PathBuf> {
     setup::require_root()?;
     // Without Node, other commands leave the console out. Packages must have it.
     console::require()?;
-    setup::install_missing(&["debhelper", "make", "apt-utils", "gnupg"])?;
+    setup::install_missing(&["debhelper", "make", "apt-utils", "gnupg", "skopeo", "umoci"])?;
     repository.ensure_key()?;
-    let programs = build.programs(&[])?;
-    let folder = target().join("packages");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
+    let programs = build.programs(&[])?.canonicalize()?;
+    // The compiler for arm64 and the libraries of the containers are those of Debian 12.
+    let is_debian_12 = fs::read_to_string("/etc/os-release")?.lines().any(|line| line == "VERSION_CODENAME=bookworm");
+    let for_arm64 = is_debian_12.then(|| anyhow::Ok(arm64::build_quorum_server()?.canonicalize()?)).transpose()?;
+    if folder().exists() {
+        fs::remove_dir_all(folder())?;
     }
-    let source = folder.join("source");
-    prepare(&programs.canonicalize()?, &source)?;
-    let mut make = Command::new("make");
-    make.envs((build == Build::Shared).then_some(("DPKG_DEB_COMPRESSOR_TYPE", "none")));
-    step("packing", 60, || quiet(make.args(["-f", "debian/rules", "binary"]).current_dir(&source)))?;
-    fs::remove_dir_all(&source)?;
-    let packages: Vec<PathBuf> = fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
+    step("packing", 60, || {
+        pack(build, "amd64", &programs, &programs.join("ev"))?;
+        for_arm64.iter().try_for_each(|built| pack(build, "arm64", built, &programs.join("ev")))
+    })?;
+    let packages: Vec<PathBuf> = fs::read_dir(folder())?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     if quiet(Command::new("lintian").arg("--version")).is_ok() {
         show(Command::new("lintian").args(["--fail-on", "none"]).args(&packages))?;
     }
-    packages.iter().for_each(|package| println!("{}", package.display()));
-    eprintln!("The apt repository is in {}", repository.add(&packages)?.display());
+    let containers = if is_debian_12 {
+        step("making the container archives", 30, make_containers)?
+    } else {
+        eprintln!("The package for arm64 and the containers are left out, because only Debian 12 can build them.");
+        Vec::new()
+    };
+    packages.iter().chain(&containers).for_each(|file| println!("{}", file.display()));
+    let served = repository.add(&packages)?;
+    eprintln!("The apt repository is in {}", served.display());
+    Ok(served)
+}
+
+/// The same, and then the installer image.
+pub fn build_with_image(build: Build, repository: &Repository) -> Result<()> {
+    let source = self::build(build, repository)?.join("evenkeel.sources");
+    let own = OWN_PACKAGES.map(|name| package(name, "amd64"));
+    println!("{}", image::make(&own, repository.is_served().then_some(&source))?.display());
     Ok(())
 }
 
+fn folder() -> PathBuf {
+    target().join("packages")
+}
+
+/// The file of one of our packages.
+fn package(name: &str, architecture: &str) -> PathBuf {
+    folder().join(format!("{name}_{}_{architecture}.deb", env!("CARGO_PKG_VERSION")))
+}
+
+/// Makes the packages that `packaging/debian/control` has for this architecture. `ev` must run on this machine.
+fn pack(build: Build, architecture: &str, programs: &Path, ev: &Path) -> Result<()> {
+    let source = folder().join("source");
+    prepare(programs, ev, &source)?;
+    let mut make = Command::new("dpkg-architecture");
+    make.args(["--host-arch", architecture, "--command", "make", "-f", "debian/rules", "binary"]);
+    make.envs((build == Build::Shared).then_some(("DPKG_DEB_COMPRESSOR_TYPE", "none")));
+    quiet(make.current_dir(&source))?;
+    Ok(fs::remove_dir_all(&source)?)
+}
+
+fn make_containers() -> Result<Vec<PathBuf>> {
+    let lists = tempfile::tempdir()?;
+    let options = packages::with_arm64(lists.path())?;
+    let make = |architecture| container::make(&package("evenkeel-quorum", architecture), architecture, &options);
+    ["amd64", "arm64"].into_iter().map(make).collect()
+}
+
 /// Makes the folder that debhelper works in: links to the programs and to this checkout, and files that the programs print.
-fn prepare(programs: &Path, source: &Path) -> Result<()> {
+fn prepare(programs: &Path, ev: &Path, source: &Path) -> Result<()> {
     let (manual, completion) = (source.join("made/man"), source.join("made/completion"));
     fs::create_dir_all(&manual)?;
     fs::create_dir_all(&completion)?;
@@ -56,10 +98,9 @@ fn prepare(programs: &Path, source: &Path) -> Result<()> {
     quiet(Command::new("cp").arg("-r").arg(workspace().join("packaging/debian")).arg(source))?;
     // One machine can have both packages, so each has a file of its own.
     fs::copy(workspace().join("packaging/apt/evenkeel.pref"), source.join("made/evenkeel-quorum.pref"))?;
-    let ev = programs.join("ev");
-    quiet(Command::new(&ev).arg("man-pages").arg(&manual))?;
+    quiet(Command::new(ev).arg("man-pages").arg(&manual))?;
     for (shell, name) in [("bash", "ev"), ("zsh", "_ev"), ("fish", "ev.fish")] {
-        fs::write(completion.join(name), quiet(Command::new(&ev).args(["completion", shell]))?)?;
+        fs::write(completion.join(name), quiet(Command::new(ev).args(["completion", shell]))?)?;
     }
     let (version, date) = (env!("CARGO_PKG_VERSION"), quiet(Command::new("date").arg("--rfc-email"))?);
     let text =
@@ -74,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    const PACKAGES: [&str; 2] = ["evenkeel", "evenkeel-quorum"];
+    const PACKAGES: [&str; 3] = OWN_PACKAGES;
     /// Units of systemd itself that ours name.
     const TARGETS: [&str; 7] = ["basic", "multi-user", "network", "network-online", "remote-fs", "shutdown", "sysinit"];
 
@@ -152,7 +193,9 @@ mod tests {
         }
         PACKAGES.iter().for_each(|package| install(package, root.path()));
         fs::create_dir_all(root.path().join("usr/bin")).unwrap();
-        fs::copy("/usr/bin/sleep", root.path().join("usr/bin/sleep")).unwrap();
+        for program in ["sh", "sleep"] {
+            fs::copy(format!("/usr/bin/{program}"), root.path().join("usr/bin").join(program)).unwrap();
+        }
         let mut found = Vec::new();
         for entry in fs::read_dir(workspace().join("packaging/debian")).unwrap() {
             let path = entry.unwrap().path();
@@ -162,7 +205,7 @@ mod tests {
             fs::copy(&path, units.join(unit)).unwrap();
             found.push(unit.to_owned());
         }
-        assert_eq!(found.len(), 4, "{found:?}");
+        assert_eq!(found.len(), 6, "{found:?}");
         let mut verify = Command::new("systemd-analyze");
         let output = verify.args(["verify", "--man=no", "--root"]).arg(root.path()).args(&found).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);

@@ -17,7 +17,7 @@ use crate::run::{quiet, target};
 const EARLIER_LIST: &str = "Packages.earlier";
 const TRIAL_KEY: &str = "Evenkeel trial repository";
 /// `packaging/apt` lets hosts take only these from the repository.
-const OWN_PACKAGES: [&str; 2] = ["evenkeel", "evenkeel-quorum"];
+pub const OWN_PACKAGES: [&str; 3] = ["evenkeel", "evenkeel-machine", "evenkeel-quorum"];
 
 /// Where the repository is, and who signs it.
 #[derive(Debug, Default, clap::Args)]
@@ -62,6 +62,11 @@ impl Repository {
             gpg.arg("--batch").arg("--homedir").arg(self.trial_home());
         }
         gpg
+    }
+
+    /// Whether other machines can reach the repository.
+    pub fn is_served(&self) -> bool {
+        self.url.as_ref().is_some_and(|url| url.starts_with("http"))
     }
 
     fn trial_home(&self) -> PathBuf {

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::Result;
 
+use crate::packages;
 use crate::run::target;
 use crate::steps::step;
-use crate::{packages, second_qemu};
 
 const SUITE: &str = "trixie";
 
@@ -18,7 +18,7 @@ pub fn ensure() -> Result<()> {
     }
     step("unpacking a second restic beside the installed one", 10, || {
         let scratch = tempfile::tempdir_in(target())?;
-        let options = second_qemu::private_apt(&scratch.path().join("apt"), &second_qemu::debian_source()?, &[SUITE])?;
+        let options = packages::private_apt(&scratch.path().join("apt"), &packages::debian_source()?, &[SUITE])?;
         packages::update_lists(&options)?;
         let root = scratch.path().join("root");
         packages::with_patience(|| packages::unpack(&[format!("restic/{SUITE}")], &options, &root))?;

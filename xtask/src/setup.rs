@@ -100,7 +100,16 @@ pub fn for_tests() -> Result<()> {
 
 /// Gets the programs that only the slow tests run.
 pub fn for_slow_tests() -> Result<()> {
-    install_missing(&["guestfish", "libfaketime", "python3-venv"])?;
+    install_missing(&[
+        "crun",
+        "guestfish",
+        "libfaketime",
+        "python3-venv",
+        "qemu-user",
+        "skopeo",
+        "swtpm-tools",
+        "umoci",
+    ])?;
     crate::python::ensure()?;
     // A test mounts a kernel for guestfish there, and containers lack the folder.
     std::fs::create_dir_all("/lib/modules")?;

@@ -113,7 +113,7 @@ pub fn build(image: &Path, work: &Path, counter: &Path) -> Result<()> {
 }
 
 /// The Debian package sources that this machine itself uses.
-fn package_sources() -> Result<PathBuf> {
+pub fn package_sources() -> Result<PathBuf> {
     ["/etc/apt/sources.list.d/debian.sources", "/etc/apt/sources.list"]
         .into_iter()
         .map(PathBuf::from)
@@ -204,7 +204,7 @@ fn prepare_database(root: &Path) -> Result<()> {
 }
 
 /// Removes a folder. First unmounts what an interrupted build left mounted in it, such as this machine's own `/dev`.
-fn remove(folder: &Path) -> Result<()> {
+pub fn remove(folder: &Path) -> Result<()> {
     let Ok(folder) = folder.canonicalize() else { return Ok(()) };
     let mounts = fs::read_to_string("/proc/self/mountinfo").context("reading /proc/self/mountinfo")?;
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(4)).map(|point| point.replace("\\040", " "));

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::cache::{self, Inputs};
 use super::debian;
-use crate::{repository, second_qemu, setup};
+use crate::{packages, repository, second_qemu, setup};
 
 /// What `packaging/debian/control` asks for, so that `dpkg` can install our packages without a network.
 const PACKAGES: &str = "systemd-sysv,dbus,ca-certificates,qemu-system-x86,qemu-utils,ovmf,swtpm,bzip2,xz-utils,zstd,iproute2,restic,openssh-client";
@@ -31,9 +31,14 @@ pub fn ensure() -> Result<()> {
     let all = format!("{PACKAGES},{TOOLS}");
     let inputs = Inputs::default().text(&all);
     let twelve = cache::ensure("machine", &inputs, |folder| debian::bootstrap(&folder.join("root"), &all))?;
-    cache::ensure("machine-13", &inputs, |folder| debian::bootstrap_suite("trixie", &folder.join("root"), &all))?;
+    let thirteen =
+        cache::ensure("machine-13", &inputs, |folder| debian::bootstrap_suite("trixie", &folder.join("root"), &all))?;
+    // It is newer than the kernel of the installer image, and small.
+    cache::ensure("machine-kernel", &inputs, |folder| {
+        packages::download_backports("trixie", &["linux-image-cloud-amd64"], &thirteen.join("root"), folder)
+    })?;
     cache::ensure("machine-qemu-10", &inputs, |folder| {
-        second_qemu::download_for(&twelve.join("root"), folder)?;
+        packages::download_backports("bookworm", &second_qemu::PACKAGES, &twelve.join("root"), folder)?;
         repository::index(folder)
     })
     .map(drop)
@@ -46,7 +51,9 @@ mod tests {
     #[test]
     fn the_machine_has_what_our_packages_depend_on() {
         let control = include_str!("../../../packaging/debian/control");
-        let lists = control.lines().filter_map(|line| line.strip_prefix("Depends:"));
+        // Only machines from the installer image have that package.
+        let entries = control.split("\n\n").filter(|entry| !entry.starts_with("Package: evenkeel-machine"));
+        let lists = entries.flat_map(str::lines).filter_map(|line| line.strip_prefix("Depends:"));
         let names = lists.flat_map(|list| list.split(',')).filter_map(|entry| entry.split_whitespace().next());
         for name in names.filter(|name| !name.starts_with('$')) {
             assert!(PACKAGES.split(',').any(|installed| installed == name), "add {name} to PACKAGES");

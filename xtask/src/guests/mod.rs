@@ -1,7 +1,7 @@
 //! Guests for the tests and the demo, made from Debian packages and cached below `target/guests`.
 
 mod boot_sector;
-mod cache;
+pub mod cache;
 mod cloud;
 pub mod cpio;
 pub mod debian;
