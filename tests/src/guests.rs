@@ -50,6 +50,16 @@ pub(crate) fn system_and_packages(system: &str) -> (PathBuf, PathBuf) {
     (made(guests().join(system).join("root")), packages)
 }
 
+/// A file that `cargo xtask package` makes.
+///
+/// # Panics
+/// It is not there.
+pub(crate) fn packaged(name: &str) -> PathBuf {
+    let file = programs().parent().expect("target/debug lies in target").join("packages").join(name);
+    assert!(file.exists(), "{} is missing: run `cargo xtask package`", file.display());
+    file
+}
+
 /// The programs of net-snmp, which `cargo xtask setup` unpacks.
 ///
 /// # Panics

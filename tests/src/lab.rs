@@ -16,6 +16,7 @@ use crate::changed_qemu::ChangedQemu;
 use crate::forensics;
 use crate::guests::programs;
 use crate::owners::Owners;
+use crate::packaged_quorum::programs_of_lab;
 use crate::wait::eventually;
 
 /// The folder of all labs.
@@ -47,7 +48,13 @@ impl TestLab {
     /// # Panics
     /// If the lab does not come up: not root, no tools, no programs.
     pub fn up(hosts: u8, quorum_servers: u8) -> Self {
-        Self::with(hosts, quorum_servers, Some(programs()), std::env::var_os(QEMU_VARIABLE).map(PathBuf::from), None)
+        Self::with(
+            hosts,
+            quorum_servers,
+            Some(programs_of_lab()),
+            std::env::var_os(QEMU_VARIABLE).map(PathBuf::from),
+            None,
+        )
     }
 
     /// The same with QEMU 10.0 on the hosts.

@@ -149,7 +149,7 @@ impl Machine {
     /// # Panics
     /// If that fails, as it does if the package needs more than the machine has.
     pub fn install(&self, package: &str) {
-        self.ok(&format!("dpkg --install {}/{package}_*.deb", self.packages));
+        self.ok(&format!("dpkg --install {}/{package}_*_amd64.deb", self.packages));
     }
 
     /// Installs one of our packages with the number [`Self::OLDER_VERSION`], so that [`Self::install`] upgrades it. The
@@ -166,7 +166,7 @@ impl Machine {
         let packages = &self.packages;
         self.ok(&format!(
             "set -e
-            dpkg-deb --raw-extract {packages}/{package}_*.deb /tmp/older
+            dpkg-deb --raw-extract {packages}/{package}_*_amd64.deb /tmp/older
             sed --in-place 's/^Version: .*/Version: {version}/' /tmp/older/DEBIAN/control
             dpkg-deb -Znone --build /tmp/older /tmp/older.deb
             dpkg --install /tmp/older.deb

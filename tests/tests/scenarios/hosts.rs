@@ -48,7 +48,7 @@ fn a_host_frozen_past_its_lease_does_no_harm_when_it_thaws() {
 }
 
 #[test]
-fn the_death_of_the_pool_master_and_of_the_quorum_server_is_not_seen_by_a_guest_elsewhere() {
+pub fn the_death_of_the_pool_master_and_of_the_quorum_server_is_not_seen_by_a_guest_elsewhere() {
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny_on(&lab, "h2");
     let boot_id = protected.boot_id();

@@ -58,6 +58,7 @@ mod schedules;
 mod set_back;
 mod setup;
 mod sites;
+mod small_machines;
 mod snapshots;
 mod storages;
 mod tpm;

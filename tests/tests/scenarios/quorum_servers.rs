@@ -21,7 +21,7 @@ fn votes_alone(pool: Pool<'_>, asked: &str, server: &str) {
 }
 
 #[test]
-fn a_pool_gets_its_first_quorum_server_while_a_vm_runs_and_then_a_host_dies() {
+pub fn a_pool_gets_its_first_quorum_server_while_a_vm_runs_and_then_a_host_dies() {
     let lab = TestLab::up(2, 1);
     let pool = Pool::of_hosts(&lab);
     let arguments = TinyImage::find().create_arguments("tiny", "256M", TinyImage::ADDRESS);
@@ -37,7 +37,7 @@ fn a_pool_gets_its_first_quorum_server_while_a_vm_runs_and_then_a_host_dies() {
 }
 
 #[test]
-fn the_second_quorum_server_gets_the_vote_of_a_lost_one_and_then_a_host_dies() {
+pub fn the_second_quorum_server_gets_the_vote_of_a_lost_one_and_then_a_host_dies() {
     let lab = TestLab::up(2, 2);
     let (protected, load) = Protected::tiny(&lab);
     votes_alone(protected.pool, "h1", "q1");
@@ -53,7 +53,7 @@ fn the_second_quorum_server_gets_the_vote_of_a_lost_one_and_then_a_host_dies() {
 }
 
 #[test]
-fn a_quorum_server_moves_to_another_port_while_a_vm_runs() {
+pub fn a_quorum_server_moves_to_another_port_while_a_vm_runs() {
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny(&lab);
     let pool = protected.pool;

@@ -12,7 +12,7 @@ use ev_tests::{Protected, TestLab, eventually};
 const LIMIT: Duration = Duration::from_secs(120);
 
 #[test]
-fn a_quorum_server_of_yesterday_serves_no_old_data_and_no_vm_disappears() {
+pub fn a_quorum_server_of_yesterday_serves_no_old_data_and_no_vm_disappears() {
     let lab = TestLab::up(2, 1);
     let (protected, load) = Protected::tiny(&lab);
     let pool = protected.pool;
