@@ -4,6 +4,7 @@
 
 mod alerts;
 mod api;
+mod bare_server;
 mod changed_qemu;
 mod client;
 mod console;
@@ -34,6 +35,7 @@ mod watchers;
 mod workloads;
 
 pub use api::Api;
+pub use bare_server::{BareServer, Medium};
 pub use changed_qemu::ChangedQemu;
 pub use client::{ClientError, in_client};
 pub use console::{use_console, use_console_as};

@@ -29,6 +29,7 @@ mod harness;
 mod hosts;
 mod images;
 mod installation;
+mod installer;
 mod isolation;
 mod keys;
 mod kvm;
