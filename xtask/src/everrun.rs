@@ -44,7 +44,7 @@ fn tests(row: &str) -> impl Iterator<Item = (&str, &str)> {
 
 fn is_test(source: &str, name: &str) -> bool {
     let Some((before, _)) = source.split_once(&format!("fn {name}(")) else { return false };
-    let before = before.trim_end().trim_end_matches("async").trim_end();
+    let before = before.trim_end().trim_end_matches("async").trim_end_matches("pub").trim_end();
     before.lines().next_back().is_some_and(|line| ["#[test]", "#[tokio::test"].iter().any(|mark| line.contains(mark)))
 }
 

@@ -34,7 +34,7 @@ fn each_check_has_a_result_on_a_machine_that_can_be_a_host() {
     // Level 3 is tried only where Linux is new enough.
     let checks: Vec<&str> =
         findings.iter().map(|one| one.check.as_str()).filter(|check| !["level-3", "pauses"].contains(check)).collect();
-    let expected = "configuration linux qemu kvm vlans detours firewall uplinks io-uring control-groups real-time swap clock ports room console";
+    let expected = "configuration linux encryption qemu kvm vlans detours firewall uplinks io-uring control-groups real-time swap clock ports room console";
     assert_eq!(checks.join(" "), expected);
     assert!(findings.iter().all(|one| one.result != CheckResult::Failed));
 }
