@@ -15,6 +15,8 @@ use crate::terminal::plain;
 
 /// `/etc/issue.d` has a link to this file.
 const ISSUE: &str = "/run/evenkeel-screen/issue";
+/// Debian's agetty would leave the earlier state on the screen, above the new one.
+const CLEAR: &str = r"\e[H\e[2J";
 const PAUSE: Duration = Duration::from_secs(10);
 /// A daemon that takes longer to answer is shown as unknown.
 const ANSWER_S: &str = "20";
@@ -31,7 +33,7 @@ pub fn watch() -> Result<()> {
     let mut shown = String::new();
     loop {
         // agetty gives a backslash a meaning.
-        let now = format!("{}\n", text().replace('\\', "\\\\"));
+        let now = format!("{CLEAR}{}\n", text().replace('\\', "\\\\"));
         if now != shown {
             ev_storage::durable::replace(Path::new(ISSUE), now.as_bytes())?;
             run(&["agetty", "--reload"])?;
@@ -145,7 +147,7 @@ fn votes(answer: Option<&str>) -> Vec<Row> {
     match answer.and_then(|text| serde_json::from_str::<Status>(text).ok()) {
         None => vec![("Pool", "unknown. Sign in as root, and run: ev-quorumd status".to_owned())],
         Some(status) if status.pools.is_empty() => {
-            vec![("Pool", "none yet. Sign in as root, here or by SSH, and run: ev-quorumd invite".to_owned())]
+            vec![("Pool", "none yet. Sign in as root, and run: ev-quorumd invite".to_owned())]
         }
         Some(status) => status.pools.into_iter().map(|pool| ("Pool", row(pool))).collect(),
     }
