@@ -137,9 +137,10 @@ impl<'a> BareServer<'a> {
     }
 
     /// With a processor of Intel, Linux would flush its page tables at each system call, which is slow under emulation.
+    /// The only processor can't run guests under KVM (ADR 57).
     fn qemu(&self) -> Command {
         let mut words = String::from(
-            "-nodefaults -no-reboot -display none -machine q35,smm=on -accel tcg -cpu qemu64 -m 2048 \
+            "-nodefaults -no-reboot -display none -machine q35,smm=on -accel tcg -cpu qemu64,svm=off -m 2048 \
              -global driver=cfi.pflash01,property=secure,value=on -device VGA -device virtio-rng-pci -device qemu-xhci \
              -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.secboot.fd \
              -drive if=pflash,format=raw,file=variables -serial file:firmware.log -serial unix:shell -monitor unix:monitor,server=on,wait=off",

@@ -232,6 +232,7 @@ fn after_six_questions_another_tpm_needs_the_recovery_key_once_and_a_new_kernel_
     (server.tpm, server.medium) = (Some("of-another-board"), None);
     server.switch_on();
     server.sees("run: ev-machine unlock");
+    assert_says(&server.run("systemctl is-system-running --wait").unwrap_err(), &["degraded"]);
     server.take_picture("locked");
     let kernel: Vec<PathBuf> =
         fs::read_dir(guests("machine-kernel")).unwrap().map(|entry| entry.unwrap().path()).collect();
