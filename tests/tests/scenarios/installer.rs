@@ -233,12 +233,12 @@ fn after_six_questions_another_tpm_needs_the_recovery_key_once_and_a_new_kernel_
     server.switch_on();
     server.sees("run: ev-machine unlock");
     assert_says(&server.run("systemctl is-system-running --wait").unwrap_err(), &["degraded"]);
-    server.take_picture("locked");
     let kernel: Vec<PathBuf> =
         fs::read_dir(guests("machine-kernel")).unwrap().map(|entry| entry.unwrap().path()).collect();
     let kernel: Vec<&Path> =
         kernel.iter().map(PathBuf::as_path).filter(|file| file.to_string_lossy().contains("/linux-")).collect();
     server.receive("192.0.2.11", PASSWORD, &kernel);
+    server.take_picture("locked");
     assert_says(&server.run("ev check").unwrap_err(), &["/var/lib/evenkeel is not mounted", "Run: ev-machine unlock"]);
     server.run("systemctl start evd || ev setup --yes || timeout 20 evd").expect_err("nothing starts");
     assert_eq!(server.ok("pidof evd; ls -A /var/lib/evenkeel"), "");
