@@ -250,7 +250,7 @@ fn after_six_questions_another_tpm_needs_the_recovery_key_once_and_a_new_kernel_
     server.sees("Pool office");
 
     let old = server.ok("uname -r");
-    server.ok("dpkg --install /var/tmp/linux-*.deb && sync");
+    server.ok("apt-get install --yes /var/tmp/linux-*.deb && sync");
     server.cut_power();
     server.switch_on();
     assert_ne!(server.ok("uname -r"), old);
