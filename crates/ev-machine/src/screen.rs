@@ -62,7 +62,9 @@ fn addresses() -> String {
 }
 
 fn of_host() -> Vec<Row> {
-    let volumes = encryption::volumes().unwrap_or_default();
+    let Ok(volumes) = encryption::volumes() else {
+        return vec![("Drives", "unknown, because /etc/crypttab can't be read".to_owned())];
+    };
     let states: Vec<State> = volumes.iter().map(Volume::state).collect();
     let is_idle = |one: &Volume| one.state() == State::Open && run(&["findmnt", "--source", &one.opened()]).is_err();
     let mut rows = Vec::new();

@@ -247,7 +247,7 @@ fn after_six_questions_another_tpm_needs_the_recovery_key_once_and_a_new_kernel_
         &server.ok(&format!("echo {} | ev-machine unlock", key.replace('-', " "))),
         &["from now on", "All drives"],
     );
-    server.sees("Pool office");
+    server.sees("Pool office Survives");
 
     let old = server.ok("uname -r");
     server.ok("apt-get install --yes /var/tmp/linux-*.deb && sync");
