@@ -9,9 +9,12 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use ev_core::troubles::DiskFault;
+use ev_wire::identity::Role;
 
 /// Time between two trials. Each one writes a block.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The same on a quorum server, whose memory card wears out.
+const QUORUM_INTERVAL: Duration = Duration::from_secs(15);
 /// A disk hangs if a trial takes this long. A disk that is only busy can need some seconds.
 const HANGS_AFTER: Duration = Duration::from_secs(10);
 /// With less free space, the disk counts as full.
@@ -34,13 +37,14 @@ pub(crate) struct DiskWatch {
 }
 
 impl DiskWatch {
-    pub(crate) fn start(dir: PathBuf) -> io::Result<Self> {
+    pub(crate) fn start(dir: PathBuf, role: Role) -> io::Result<Self> {
+        let interval = if role == Role::Quorum { QUORUM_INTERVAL } else { INTERVAL };
         let (found, (ends, ended)) = (Arc::<Mutex<Found>>::default(), mpsc::channel());
         let of_thread = Arc::clone(&found);
         std::thread::Builder::new().name("system-disk".to_owned()).spawn(move || {
             let lock = || of_thread.lock().unwrap_or_else(PoisonError::into_inner);
             let mut file = None;
-            while ended.recv_timeout(INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(interval) == Err(mpsc::RecvTimeoutError::Timeout) {
                 let begun = Instant::now();
                 lock().trial_since = Some(begun);
                 let fault = try_disk(&dir, &mut file).err().map(|error| match error.kind() {

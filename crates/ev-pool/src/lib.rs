@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod propose;
 mod pulse;
+mod pulse_file;
 pub mod quorum;
 mod quorum_leads;
 mod reserve;

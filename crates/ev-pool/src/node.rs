@@ -243,7 +243,10 @@ impl PoolNode {
         if let Some(vote) = contents.vote.as_mut().filter(|vote| vote.leader_id.node_id == me.member.0) {
             vote.committed = false;
         }
-        let disk = DiskWatch::start(dir.clone()).map_err(OpenError::Thread)?;
+        if me.role == Role::Quorum {
+            writer.write_little();
+        }
+        let disk = DiskWatch::start(dir.clone(), me.role).map_err(OpenError::Thread)?;
         let pulses =
             PulseKeeper::new(me, dir, writer.clone(), (found, config.was_member), std::mem::take(&mut contents.pulses));
         let pulses = Arc::new(pulses);

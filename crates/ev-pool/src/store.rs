@@ -2,6 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
@@ -14,6 +15,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::kept::SnapshotSignature;
 use crate::pulse::Found;
+use crate::pulse_file::{self, PulseFile, Stamp};
 use crate::reserve::Reserve;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 
@@ -28,7 +30,7 @@ const BATCH_MAX: usize = 64;
 
 /// Entries by index, JSON.
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// Everything else by name, JSON: `format`, `vote`, `committed`, `purged`, `snapshot_meta`, `pulses`; `snapshot` as it is.
+/// Everything else by name, JSON: `format`, `vote`, `committed`, `purged`, `snapshot_meta`, `pulses`; `snapshot` and `pulses_stamp` as they are.
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 
 /// Why the file can't be used.
@@ -128,6 +130,8 @@ pub(crate) enum Write {
         pulses: Vec<u8>,
         done: Done,
     },
+    /// Names this commit for the [`PulseFile`].
+    Stamp(Stamp),
 }
 
 type Done = oneshot::Sender<Result<(), String>>;
@@ -140,9 +144,15 @@ pub(crate) struct Writer {
     pub failure: watch::Receiver<Option<String>>,
     /// The path of the database, once it must keep a [`Reserve`].
     reserves: Arc<OnceLock<PathBuf>>,
+    writes_little: Arc<AtomicBool>,
 }
 
 impl Writer {
+    /// From now on, pulses and the commit position cost no commit of their own.
+    pub(crate) fn write_little(&self) {
+        self.writes_little.store(true, Ordering::Relaxed);
+    }
+
     /// From the next write on, the database keeps room behind its end.
     pub(crate) fn keep_reserve(&self, database: PathBuf) {
         self.reserves.get_or_init(|| database);
@@ -199,11 +209,19 @@ pub(crate) fn open(path: &Path) -> Result<Opened, OpenError> {
     let (failed, failure) = watch::channel(None);
     let reserves = Arc::new(OnceLock::new());
     let of_thread = Arc::clone(&reserves);
+    let writes_little = Arc::new(AtomicBool::new(false));
+    let deferred = Deferred {
+        is_wanted: Arc::clone(&writes_little),
+        database: path.to_owned(),
+        file: None,
+        pulses: json(&contents.pulses),
+        committed: None,
+    };
     let thread = std::thread::Builder::new()
         .name("pool-writer".to_owned())
-        .spawn(move || write_loop(&db, operations, &failed, &of_thread))
+        .spawn(move || write_loop(&db, operations, &failed, &of_thread, deferred))
         .map_err(OpenError::Thread)?;
-    Ok((contents, Writer { queue, failure, reserves }, thread))
+    Ok((contents, Writer { queue, failure, reserves, writes_little }, thread))
 }
 
 /// Puts a snapshot in the place of the whole log and of the one before, in one step. Nobody else may have the file open.
@@ -268,6 +286,9 @@ fn read_all(db: &Database, path: &Path) -> Result<Contents, OpenError> {
         (None, None) => None,
         _ => return Err(damaged("the snapshot")),
     };
+    let pulses: PulseRecord = parse(bytes("pulses")?).map_err(|_| damaged("the pulses"))?.unwrap_or_default();
+    let later = bytes("pulses_stamp")?.and_then(|stamp| pulse_file::read(path, &stamp));
+    let later: Option<PulseRecord> = parse(later).map_err(|_| damaged("the pulses"))?;
     Ok(Contents {
         entries,
         vote: parse(bytes("vote")?).map_err(|_| damaged("the vote"))?,
@@ -275,7 +296,8 @@ fn read_all(db: &Database, path: &Path) -> Result<Contents, OpenError> {
         purged: parse(bytes("purged")?).map_err(|_| damaged("the purge position"))?,
         snapshot,
         snapshot_signature: parse(bytes("snapshot_signature")?).map_err(|_| damaged("the snapshot's signature"))?,
-        pulses: parse(bytes("pulses")?).map_err(|_| damaged("the pulses"))?.unwrap_or_default(),
+        // An earlier release saves newer pulses without changing the stamp.
+        pulses: later.filter(|later| later.own >= pulses.own).unwrap_or(pulses),
     })
 }
 
@@ -288,6 +310,7 @@ fn write_loop(
     mut queue: mpsc::Receiver<Write>,
     failed: &watch::Sender<Option<String>>,
     reserves: &OnceLock<PathBuf>,
+    mut deferred: Deferred,
 ) {
     let mut reserve = None;
     while let Some(first) = queue.blocking_recv() {
@@ -295,7 +318,7 @@ fn write_loop(
         while let Some(next) = (batch.len() < BATCH_MAX).then(|| queue.try_recv().ok()).flatten() {
             batch.push(next);
         }
-        let result = write_batch(db, &batch).map_err(|error| error.to_string());
+        let result = deferred.write(db, &mut batch).map_err(|error| error.to_string());
         if let Some(error) = result.as_ref().err().filter(|_| failed.borrow().is_none()) {
             tracing::error!(%error, "writing the pool's database failed: free space on its disk, or repair the disk");
             failed.send_replace(Some(error.clone()));
@@ -303,6 +326,52 @@ fn write_loop(
         batch.into_iter().for_each(|write| write.finish(result.clone()));
         reserve = reserve.or_else(|| Reserve::of(reserves.get()?).ok());
         reserve.iter_mut().for_each(Reserve::keep);
+    }
+    // Earlier releases read only the database.
+    if deferred.file.is_some()
+        && let Err(error) = deferred.commit(db, &mut Vec::new())
+    {
+        tracing::debug!(%error, "the newest pulses are only in their own file");
+    }
+}
+
+/// The values that wait for the next commit, after [`Writer::write_little`].
+struct Deferred {
+    is_wanted: Arc<AtomicBool>,
+    database: PathBuf,
+    file: Option<PulseFile>,
+    pulses: Vec<u8>,
+    committed: Option<Vec<u8>>,
+}
+
+impl Deferred {
+    fn write(&mut self, db: &Database, batch: &mut Vec<Write>) -> Result<(), redb::Error> {
+        let (mut has_pulses, mut needs_commit) = (false, false);
+        for write in batch.iter() {
+            match write {
+                Write::Committed { committed } => self.committed = Some(committed.clone()),
+                Write::Pulses { pulses, .. } => (self.pulses, has_pulses) = (pulses.clone(), true),
+                _ => needs_commit = true,
+            }
+        }
+        if !self.is_wanted.load(Ordering::Relaxed) {
+            return write_batch(db, batch);
+        }
+        self.file = self.file.take().or_else(|| PulseFile::open(&self.database).ok());
+        if needs_commit || (has_pulses && !self.file.as_mut().is_some_and(|file| file.write(&self.pulses))) {
+            self.commit(db, batch)?;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, db: &Database, batch: &mut Vec<Write>) -> Result<(), redb::Error> {
+        let stamp = uuid::Uuid::new_v4().into_bytes();
+        batch.extend(self.committed.take().map(|committed| Write::Committed { committed }));
+        batch.extend([Write::Pulses { pulses: self.pulses.clone(), done: oneshot::channel().0 }, Write::Stamp(stamp)]);
+        // After a failure, nobody knows which stamp the disk has.
+        write_batch(db, batch).inspect_err(|_| self.file = None)?;
+        self.file.iter_mut().for_each(|file| file.follow(stamp));
+        Ok(())
     }
 }
 
@@ -349,6 +418,9 @@ impl Write {
             Self::Pulses { pulses, .. } => {
                 meta.insert("pulses", pulses.as_slice())?;
             }
+            Self::Stamp(stamp) => {
+                meta.insert("pulses_stamp", stamp.as_slice())?;
+            }
         }
         Ok(())
     }
@@ -356,7 +428,7 @@ impl Write {
     fn finish(self, result: Result<(), String>) {
         match self {
             Self::Append { done, .. } => done.log_io_completed(result.map_err(io::Error::other)),
-            Self::Committed { .. } => {}
+            Self::Committed { .. } | Self::Stamp(_) => {}
             Self::Vote { done, .. }
             | Self::TruncateFrom { done, .. }
             | Self::PurgeTo { done, .. }

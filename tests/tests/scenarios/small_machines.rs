@@ -86,6 +86,10 @@ fn a_quorum_server_needs_under_50_mib_of_memory_and_writes_under_200_mib_in_an_i
             sectors.unwrap() * 512
         };
         protected.assert_nothing_lost(load);
+        // After its first hours, a pool's database has a snapshot and a long log. Its commits are then larger.
+        for change in 0..700 {
+            protected.pool.ok("h1", &["pool-set", "--storage-timeout", &(30_001 + change).to_string()]);
+        }
         // The file system writes the metadata of the first minute later.
         std::thread::sleep(Duration::from_secs(60));
         let (before, begun) = (written_bytes(), Instant::now());
