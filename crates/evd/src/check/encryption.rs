@@ -95,7 +95,8 @@ fn describe(state: &Path, encrypted: [Option<bool>; 2], has_key_file: bool) -> F
     });
     let text = format!("the default storage is {of_vms}, and the pool's state is {of_state}");
     if !has_key_file {
-        return finding(CHECK, CheckResult::Ok, text, None);
+        let result = if encrypted.contains(&None) { CheckResult::Warning } else { CheckResult::Ok };
+        return finding(CHECK, result, text, encrypted.contains(&None).then_some("lsblk --fs"));
     }
     let file = state.join(KEY_FILE).display().to_string();
     let text = format!(
@@ -124,6 +125,13 @@ mod tests {
         assert_eq!(repair(&[]).as_deref(), Some("ev-machine unlock"));
         assert_eq!(repair(&fstab[1..2]).as_deref(), Some("mount /srv/ev/vms"));
         assert_eq!(repair(&fstab[..2]), None);
+    }
+
+    #[test]
+    fn an_unknown_encryption_is_a_warning() {
+        let results =
+            [Some(true), Some(false), None].map(|vms| describe(Path::new("/"), [Some(true), vms], false).result);
+        assert_eq!(results, [CheckResult::Ok, CheckResult::Ok, CheckResult::Warning]);
     }
 
     #[test]
