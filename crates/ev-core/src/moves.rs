@@ -14,6 +14,7 @@ use crate::ids::{HostId, StorageId, VmId};
 use crate::move_cost::MoveCost;
 use crate::pool::{Command, Member, PoolState, Stage};
 use crate::reserve::{self, Newcomer};
+use crate::troubles::Supply;
 use crate::vm::{Level, Vm};
 
 /// The state of a host that decides which VMs can move there. `None`: the host has not reported this value.
@@ -33,6 +34,7 @@ pub struct HostFacts {
     pub needs_same_qemu: BTreeSet<VmId>,
     /// The version of QEMU that runs each guest on this host.
     pub guest_qemus: BTreeMap<VmId, String>,
+    pub supply: Supply,
 }
 
 /// The pool, as far as moves depend on it.
@@ -202,6 +204,12 @@ impl<'a> Situation<'a> {
         let memory_mib = self.hosts.get(&host)?.memory_mib.filter(|_| state.settings.memory_reserve)?;
         let newcomer = Newcomer { vm: vm.id, memory_mib: vm.config.memory_mib };
         reserve::lack(state, host, memory_mib, newcomer).map(|lack| lack.partner)
+    }
+
+    /// The last report of a silent host says nothing about its power now.
+    #[must_use]
+    pub fn supply_of(&self, host: HostId) -> Supply {
+        self.hosts.get(&host).filter(|_| self.now.online.contains(&host)).map_or(Supply::Unknown, |facts| facts.supply)
     }
 
     /// The result of the link's test, if there was one.

@@ -180,6 +180,9 @@ kinds! { ALERTS, of_alert(AlertKind):
     189 ShutdownIgnored "A guest was asked to shut down, and still runs."
     190 HostOutOfMemory "Linux has killed a guest, because memory had run out."
     191 ClockWrong "The clocks of two hosts differ, or one shows a date in the past."
+    192 OnBattery "The UPS of a host has switched to its battery."
+    193 UpsSilent "A host can't read its UPS."
+    194 HardwareUnhealthy "A sensor, a UPS, a software RAID or the memory of a host reports a fault."
 }
 
 /// The number of the notification that tells of an event.

@@ -1,6 +1,6 @@
 //! What members and Availability Managers find wrong when they try their disks, networks and guests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use derive_more::Display;
@@ -63,6 +63,11 @@ pub struct HostTroubles {
     pub managed_uplink: Option<ManagedUplink>,
     /// The drives that are not known to be good. `None`: the host has no list of its drives.
     pub drives: Option<Vec<DoubtfulDrive>>,
+    pub supply: Supply,
+    /// Why the state of a UPS has been unknown for some time.
+    pub silent_ups: Option<String>,
+    /// The sensors that are not known to be good. A source that could not be read is absent.
+    pub sensors: BTreeMap<SensorSource, Vec<DoubtfulSensor>>,
     /// How far its clock is ahead of the pool master's, which notes this. `None`: the host does not tell its time.
     #[serde(skip)]
     pub clock_ahead_ms: Option<i64>,
@@ -76,6 +81,56 @@ pub struct DoubtfulDrive {
     /// `None`: the drive sleeps, or gave no verdict.
     pub fault: Option<String>,
     /// The drive is failing. Otherwise the fault is an early sign.
+    pub urgent: bool,
+}
+
+/// Where the power of a host comes from.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Supply {
+    /// The host watches no UPS. It can still be connected to one.
+    Unwatched,
+    Mains,
+    Battery,
+    LowBattery,
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl Supply {
+    #[must_use]
+    pub fn is_battery(self) -> bool {
+        matches!(self, Self::Battery | Self::LowBattery)
+    }
+}
+
+/// The origin of a sensor's reading.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, Display)]
+#[serde(rename_all = "kebab-case")]
+pub enum SensorSource {
+    #[display("ups")]
+    Ups,
+    #[display("ipmi")]
+    Ipmi,
+    #[display("raid")]
+    Raid,
+    #[display("memory")]
+    Memory,
+    #[display("multipath")]
+    Multipath,
+    /// Only a newer release knows it.
+    #[display("other")]
+    #[serde(other)]
+    Other,
+}
+
+/// A sensor that reports a fault, or has no reading.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DoubtfulSensor {
+    pub name: String,
+    /// `None`: the sensor has no reading.
+    pub fault: Option<String>,
     pub urgent: bool,
 }
 

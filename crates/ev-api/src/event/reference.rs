@@ -44,6 +44,8 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
         "clock-wrong" => json!({"behind": "beta", "gap": {"behind": {"host": "alpha", "more_than": "an hour"}}}),
         "replicas-differ" => json!({"hosts": ["alpha", "beta"]}),
         "drive-unhealthy" => json!({"device": "/dev/sda", "serial": "K4711"}),
+        "on-battery" => json!({"low": false}),
+        "hardware-unhealthy" => json!({"source": "ipmi", "name": "FAN 2"}),
         "disks-put-aside" => json!({"vm": "db01"}),
         "uplink-down" => json!({"network": uuid::Uuid::nil(), "name": "vm", "through": "beta"}),
         "machine-type-old" => json!({"machine": "pc-q35-7.2", "ends_with": "13.2"}),
@@ -76,6 +78,7 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
 fn page_of(kind: &str) -> &'static str {
     let pages = [
         ("ransomware", "unconfirmed removed pending last-backups"),
+        ("power", "battery ups-silent hardware"),
         ("backups", "backup"),
         ("schedules", "schedule"),
         ("snapshots", "snapshot"),

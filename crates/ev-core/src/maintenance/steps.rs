@@ -220,7 +220,7 @@ impl Steps {
         out: &mut Vec<Command>,
     ) {
         let state = situation.now.state;
-        if !situation.now.online.contains(&host) || !state.is_in_sync(host) {
+        if !situation.now.online.contains(&host) || !state.is_in_sync(host) || situation.supply_of(host).is_battery() {
             self.in_sync_since.remove(&host);
             return;
         }

@@ -132,6 +132,7 @@ impl PoolState {
             Command::VmMove { id, to } => self.begin_move(id, to, MoveWay::Memory),
             Command::VmMoveByRestart { id, to } => self.begin_move(id, to, MoveWay::Restart),
             Command::VmRelease { id, host, if_generation } => self.release_replicas(id, host, if_generation),
+            Command::VmHome { id, home } => Ok(self.set_home(id, home)),
             Command::VmMoveEnd { id } => self.end_move(unix_ms, id),
             Command::VmAuthority { id, if_generation, change } => {
                 let outcome = self.change_authority(unix_ms, id, if_generation, &change)?;

@@ -217,6 +217,11 @@ pub enum Command {
     Upgrade {
         change: UpgradeChange,
     },
+    /// See `PoolState::homes`.
+    VmHome {
+        id: VmId,
+        home: Option<HostId>,
+    },
     NetworkAdd {
         network: Network,
     },
@@ -559,6 +564,7 @@ impl Command {
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
             Self::UserSet { name, .. } if name.contains(['@', '+']) => FeatureLevel::FIRST_WEEK,
             Self::Note { .. } => FeatureLevel::FIRST_WEEK,
+            Self::VmHome { .. } => FeatureLevel::UPS_AND_SENSORS,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::Schedule { change, .. } => change.needs(),
             Self::Storages { change: StorageChange::AddForLost { .. } } => FeatureLevel::SAFE_BACKUPS,

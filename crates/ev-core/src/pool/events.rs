@@ -16,6 +16,7 @@ pub(super) mod event_kind;
 
 pub(super) mod guard_alerts;
 
+mod hardware_alerts;
 mod planned;
 
 use std::sync::Arc;
@@ -263,6 +264,7 @@ impl PoolState {
             | Command::MemberSupports { .. }
             | Command::MemberRelease { .. }
             | Command::Upgrade { .. }
+            | Command::VmHome { .. }
             | Command::Drill { .. }
             | Command::MemberKey { .. }
             | Command::UserPassword { .. }

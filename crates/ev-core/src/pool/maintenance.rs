@@ -446,8 +446,17 @@ impl PoolState {
         }
     }
 
+    pub(super) fn set_home(&mut self, id: VmId, home: Option<HostId>) -> Outcome {
+        match home {
+            Some(home) => self.homes.insert(id, home),
+            None => self.homes.remove(&id),
+        };
+        Outcome::Done
+    }
+
     /// A person has moved a VM. So it is not moved again because of a host's maintenance.
     pub(super) fn keep_chosen_host(&mut self, id: VmId) {
+        self.homes.remove(&id);
         if let Some(upgrade) = &mut self.upgrade {
             upgrade.homes.remove(&id);
         }

@@ -164,6 +164,9 @@ pub struct PoolState {
     /// People keep these from retention and from deletion. A mark outlasts the removal of the target, which can return.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub kept_backups: BTreeSet<super::BackupId>,
+    /// VMs that have left a host on battery, each with the host to which it will go back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub homes: BTreeMap<VmId, HostId>,
 }
 
 /// The pool itself.

@@ -115,12 +115,15 @@ fn no_way_back(situation: Situation<'_>, turn: &Turn) -> Option<String> {
     })
 }
 
-/// A member that is silent, or a host that somebody else has taken out of service.
+/// A member that is silent, a host on battery, or a host that somebody else has taken out of service.
 pub(super) fn absent(now: Now<'_>, held: Option<HostId>) -> Option<String> {
     now.state.members.values().chain(now.state.awaited_hosts()).find_map(|member| {
         let name = &member.name;
         if !now.online.contains(&member.id) {
             return Some(format!("{name} does not answer. Start it, or repair its network (ev alert-list)"));
+        }
+        if now.state.alerts.contains_key(&crate::pool::AlertKind::OnBattery { host: member.id, low: false }.key()) {
+            return Some(format!("{name} runs on battery. Wait until its mains power is back"));
         }
         let stage =
             now.state.stage_of(member.id).filter(|stage| *stage != Stage::Returning && held != Some(member.id))?;

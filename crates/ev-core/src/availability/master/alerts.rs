@@ -7,6 +7,7 @@ mod isolation;
 mod kept;
 mod members;
 mod memory;
+mod sensors;
 mod shutdowns;
 mod storage;
 mod trials;
@@ -94,6 +95,7 @@ impl Alerts {
         self.voters.add(view, &mut wanted);
         trials::add(view, &mut wanted);
         clocks::add(view, &mut wanted);
+        sensors::add(view, &mut wanted);
         for (object, kind) in crate::schedules::alerts(state, wanted.unix_ms) {
             wanted.add(object, kind);
         }

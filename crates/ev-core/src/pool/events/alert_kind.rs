@@ -9,12 +9,13 @@ use serde::{Deserialize, Serialize};
 use super::alerts::Severity;
 use super::event_kind::{called, named};
 use super::guard_alerts::{Idleness, of_guard};
+use super::hardware_alerts::of_hardware;
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
 use crate::pool::access::exposed::SecretKind;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
 use crate::size::DiskSize;
-use crate::troubles::{About, DiskFault, PathFault};
+use crate::troubles::{About, DiskFault, PathFault, SensorSource};
 
 /// What is wrong with the object of an alert. Names in the fields are those of the moment at which it began.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Display)]
@@ -60,6 +61,12 @@ pub enum AlertKind {
     UplinkManaged { host: HostId, uplink: String, manager: String, repair: String },
     #[display("the drive {device} (serial number {}) reports a fault: {why}", serial.as_deref().unwrap_or("unknown"))]
     DriveUnhealthy { host: HostId, device: String, serial: Option<String>, why: String, urgent: bool },
+    #[display("its UPS has switched to its battery{}", if *low { ", which is nearly empty" } else { "" })]
+    OnBattery { host: HostId, low: bool },
+    #[display("the host would not notice a power failure: {why}")]
+    UpsSilent { host: HostId, why: String },
+    #[display("{name} reports a fault: {why}")]
+    HardwareUnhealthy { host: HostId, source: SensorSource, name: String, why: String, urgent: bool },
     #[display("VMs on this host are emulated and slow, because KVM is missing")]
     GuestsEmulated { host: HostId },
     /// `why`: the host can't fetch them now.
@@ -313,6 +320,8 @@ impl AlertKind {
             | Self::StorageAway { .. }
             | Self::StorageLow { urgent: true, .. }
             | Self::DriveUnhealthy { urgent: true, .. }
+            | Self::HardwareUnhealthy { urgent: true, .. }
+            | Self::OnBattery { low: true, .. }
             | Self::VmFailing { .. }
             | Self::BackupsDamaged { .. }
             | Self::LastBackupsDeleted { .. }
@@ -336,6 +345,8 @@ impl AlertKind {
         match self {
             Self::StorageLow { .. }
             | Self::DriveUnhealthy { .. }
+            | Self::HardwareUnhealthy { .. }
+            | Self::OnBattery { .. }
             | Self::UplinkDown { .. }
             | Self::RoomMissing { .. }
             | Self::ReplicasDiffer { .. }
@@ -374,6 +385,7 @@ impl AlertKind {
             Self::BackupsUnchecked { name, .. } => format!("backups-unchecked/{name}"),
             Self::BackupsNotDeleted { name, .. } => format!("backups-not-deleted/{name}"),
             of_guard!() => self.guard_words().key,
+            of_hardware!() => self.hardware_words().key,
             Self::HostsSilent => "hosts-silent".to_owned(),
             Self::MemberStopped { .. } => "member-stopped".to_owned(),
             Self::NoQuorumServer => "quorum/none".to_owned(),

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::alert_kind::{AlertKind, listed};
 use super::alerts::Alert;
 use super::guard_alerts::of_guard;
+use super::hardware_alerts::of_hardware;
 use crate::authority::Power;
 use crate::ids::{HostId, NetworkId, VmId};
 use crate::pool::state::PoolState;
@@ -92,6 +93,7 @@ impl AlertKind {
             Self::BackupsUnchecked { .. } => "can't check its backups",
             Self::BackupsNotDeleted { .. } => "can't delete its expired backups",
             of_guard!() => self.guard_words().predicate,
+            of_hardware!() => self.hardware_words().predicate,
             Self::ShutdownIgnored { .. } => "has not shut down",
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",

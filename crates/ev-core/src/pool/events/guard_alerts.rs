@@ -35,7 +35,7 @@ pub enum Idleness {
 /// The texts of one alert, besides its message.
 pub(super) struct Words {
     pub key: String,
-    /// Follows the name of the pool in the title.
+    /// Follows the name of the pool or the host in the title.
     pub predicate: &'static str,
     pub action: String,
 }

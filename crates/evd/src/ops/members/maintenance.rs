@@ -47,6 +47,7 @@ impl Known {
                 old_managers: member.live.old_managers(host, FeatureLevel::FLOOR),
                 needs_same_qemu: member.live.old_managers(host, FeatureLevel::NEWER_STANDBYS),
                 guest_qemus: member.live.guest_qemus(host),
+                supply: said.found.supply,
             }
         };
         let hosts = state.hosts().map(|host| (host.id, facts(host.id))).collect();
