@@ -23,8 +23,8 @@
 //! | a lost standby's disks or memory stay | nobody acts at the end: output waits for ever |
 
 use ev_sim::availability::{
-    Deletions, Forecasts, Moves, Summary, check_model, deletions, forecast, forecast_after_faults, leaving, moves,
-    power_failure, run, second_fault,
+    Deletions, Forecasts, Moves, Summary, batteries_with_faults, check_model, deletions, flickers, forecast,
+    forecast_after_faults, leaving, moves, one_battery_runs_empty, power_failure, run, second_fault,
 };
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
@@ -120,4 +120,21 @@ fn a_new_process_that_frees_the_held_output_keeps_a_replica_that_it_has_just_cop
 #[test]
 fn after_a_power_failure_the_guest_runs_on_whichever_host_returns() {
     for_each_seed(schedules(1_000), power_failure);
+}
+
+#[test]
+fn a_guest_leaves_a_host_on_battery_and_returns_without_a_restart() {
+    for_each_seed(schedules(50), one_battery_runs_empty);
+}
+
+#[test]
+fn a_hundred_flickers_of_the_mains_move_a_guest_at_most_once() {
+    let (schedules, mut moves) = (schedules(25), 0);
+    for_each_seed(schedules, |seed| moves += flickers(seed));
+    assert!(moves > schedules / 4 || !all_are_run(), "too few failures last long enough: {moves}");
+}
+
+#[test]
+fn a_guest_survives_all_faults_while_it_leaves_a_host_on_battery() {
+    for_each_seed(schedules(200), batteries_with_faults);
 }

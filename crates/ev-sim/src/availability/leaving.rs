@@ -10,9 +10,10 @@ use ev_core::authority::Power;
 use ev_core::candidacy::LinkSpeed;
 use ev_core::forecast::Now;
 use ev_core::ids::{Generation, HostId, MemberId};
-use ev_core::maintenance::{OwnStep, Steps, Wanted, Way, own_step, plan};
+use ev_core::maintenance::{BatteryMoves, OwnStep, Steps, Wanted, Way, own_step, plan};
 use ev_core::moves::{HostFacts, Situation};
 use ev_core::pool::{Command, Leaving, MaintenanceChange, MemoryTracking, Purpose, Stage, Until};
+use ev_core::troubles::Supply;
 use ev_core::vm::Level;
 use uuid::Uuid;
 
@@ -25,7 +26,7 @@ use super::world::{InFlight, STEP_MS, World};
 const LOOK_MS: u64 = 300;
 const QUORUM: MemberId = MemberId(3);
 /// How long the battery lasts. Half of it is for moves.
-const BATTERY_MS: u64 = 80_000;
+pub(super) const BATTERY_MS: u64 = 80_000;
 
 /// What happened in a run.
 #[derive(Debug, Clone, Copy, Default)]
@@ -36,15 +37,17 @@ pub struct Departures {
 
 /// Stands in for the daemons' work on hosts that leave.
 #[derive(Default)]
-struct Daemons {
-    /// The pool master's engine, with its term.
-    steps: (u64, Steps),
+pub(super) struct Daemons {
+    /// The pool master's engines, with their term.
+    steps: (u64, Steps, BatteryMoves),
+    /// The last report of each host's UPS.
+    pub supplies: [Supply; 2],
     /// The last guest that ran on each host.
     ran: [Option<Generation>; 2],
     count: Departures,
 }
 
-fn new_world(seed: u64) -> World {
+pub(super) fn new_world(seed: u64) -> World {
     let mut world = World::new(seed);
     let level = world.vm().level;
     let mut state = begin(Level::Component);
@@ -92,26 +95,7 @@ pub fn power_failure(seed: u64) {
     let told_ms = [(); 2].map(|()| 10_000 + world.rng.within(0..15_000));
     while world.hosts.iter().any(|host| host.life == Life::Up) {
         for (index, told_ms) in told_ms.into_iter().enumerate() {
-            let (host, now_ms) = (world.hosts[index].id, world.now_ms);
-            if told_ms <= now_ms && world.state.takes_vms(host) {
-                let until =
-                    Some(Until { moves_unix_ms: told_ms + BATTERY_MS / 2, guests_unix_ms: told_ms + BATTERY_MS });
-                let how = Leaving {
-                    purpose: Purpose::PowerOff,
-                    force: true,
-                    stay: false,
-                    system_stops: true,
-                    at_once: false,
-                    until,
-                };
-                begin_to_leave(&mut world, index, how);
-            }
-            if world.hosts[index].life == Life::Up
-                && world.state.stage_of(host) == Some(Stage::Out)
-                && world.rng.per_mille(10)
-            {
-                world.crash(index);
-            }
+            switch_off(&mut world, index, told_ms);
         }
         daemons.pass(&mut world, STEP_MS);
         assert!(
@@ -128,14 +112,39 @@ pub fn power_failure(seed: u64) {
     assert!(runs, "the guest does not run on host {back}: {:?} {:?}", world.vm().authority, world.state.maintenance);
 }
 
+/// Takes the next step of a host whose UPS reports a low battery at `told_ms`.
+pub(super) fn switch_off(world: &mut World, index: usize, told_ms: u64) {
+    let (host, now_ms) = (world.hosts[index].id, world.now_ms);
+    if told_ms <= now_ms && world.state.takes_vms(host) {
+        let until = Some(Until { moves_unix_ms: told_ms + BATTERY_MS / 2, guests_unix_ms: told_ms + BATTERY_MS });
+        let how =
+            Leaving { purpose: Purpose::PowerOff, force: true, stay: false, system_stops: true, at_once: false, until };
+        begin_to_leave(world, index, how);
+    }
+    if world.hosts[index].life == Life::Up && world.state.stage_of(host) == Some(Stage::Out) && world.rng.per_mille(10)
+    {
+        world.crash(index);
+    }
+}
+
 /// Calls `decide` with what the pool master knows.
-fn with_situation<T>(world: &World, leader: usize, decide: impl FnOnce(Situation<'_>) -> T) -> T {
+fn with_situation<T>(
+    world: &World,
+    leader: usize,
+    supplies: [Supply; 2],
+    decide: impl FnOnce(Situation<'_>) -> T,
+) -> T {
     let voters = BTreeSet::from([world.hosts[0].id, world.hosts[1].id, QUORUM]);
     let online =
         voters.iter().zip(0..).filter(|(_, index)| world.connected(leader, *index)).map(|(id, _)| *id).collect();
     let link = Some(LinkSpeed { network: "private1".to_owned(), mbit_per_s: 10_000 });
     let facts = HostFacts { memory_mib: Some(4_096), link, ..HostFacts::default() };
-    let hosts = world.hosts.iter().map(|host| (host.id, facts.clone())).collect();
+    let hosts = world
+        .hosts
+        .iter()
+        .zip(supplies)
+        .map(|(host, supply)| (host.id, HostFacts { supply, ..facts.clone() }))
+        .collect();
     decide(Situation { now: Now { state: &world.state, voters: &voters, online: &online }, hosts: &hosts })
 }
 
@@ -144,7 +153,7 @@ fn boot_of(world: &World, index: usize) -> Uuid {
 }
 
 impl Daemons {
-    fn pass(&mut self, world: &mut World, duration_ms: u64) {
+    pub(super) fn pass(&mut self, world: &mut World, duration_ms: u64) {
         for _ in 0..duration_ms / STEP_MS {
             self.work(world);
             step(world);
@@ -153,7 +162,7 @@ impl Daemons {
         }
     }
 
-    fn work(&mut self, world: &mut World) {
+    pub(super) fn work(&mut self, world: &mut World) {
         for index in 0..2 {
             let guest = world.hosts[index].qemu.map(|qemu| qemu.since);
             self.ran[index] = guest.or(self.ran[index]);
@@ -164,10 +173,12 @@ impl Daemons {
         }
         let Some(leader) = world.leader.filter(|_| world.now_ms.is_multiple_of(LOOK_MS)) else { return };
         if self.steps.0 != world.term {
-            self.steps = (world.term, Steps::default());
+            self.steps = (world.term, Steps::default(), BatteryMoves::default());
         }
         let now = world.hosts[leader].clock(world.now_ms);
-        let mut commands = with_situation(world, leader, |situation| self.steps.1.next(now, world.now_ms, situation));
+        let mut commands = with_situation(world, leader, self.supplies, |situation| {
+            [self.steps.1.next(now, world.now_ms, situation), self.steps.2.next(now, situation)].concat()
+        });
         for index in 0..2 {
             if world.connected(index, leader) {
                 commands.extend(own_part(world, index));
@@ -223,7 +234,7 @@ fn own_part(world: &mut World, index: usize) -> Option<Command> {
 fn begin_to_leave(world: &mut World, index: usize, how: Leaving) {
     let Some(leader) = world.leader.filter(|leader| world.connected(index, *leader)) else { return };
     let (host, wanted) = (world.hosts[index].id, Wanted { move_all: true, force: how.force, moves_s: None });
-    let plan = with_situation(world, leader, |situation| plan(situation, host, wanted));
+    let plan = with_situation(world, leader, Default::default(), |situation| plan(situation, host, wanted));
     let is_kept = !how.force && plan.vms.iter().any(|(_, way)| matches!(way, Way::Stays { .. }));
     if !is_kept && world.state.takes_vms(host) {
         let change = MaintenanceChange::Begin { how, boot: boot_of(world, index), vms: plan.exits() };

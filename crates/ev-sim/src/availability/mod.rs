@@ -18,10 +18,11 @@
 //! - what a host that was replaced still lets out was done by the guest that runs elsewhere too, and it comes soon.
 //!
 //! `moves` also moves the PVM from host to host, at levels 0 and 2. `deletions` takes its protection away while drives vanish, and `leaving`
-//! takes hosts out of service. Each has an invariant of its own.
+//! takes hosts out of service. `battery` cuts their mains. Each has an invariant of its own.
 //!
 //! Held at the end, when all faults are healed: the guest runs on one host and is seen, is redundant, and at level 3 can go on.
 
+mod battery;
 mod checkpoints;
 mod content;
 mod deletions;
@@ -38,6 +39,7 @@ mod networks;
 mod run;
 pub(crate) mod world;
 
+pub use battery::{batteries_with_faults, flickers, one_battery_runs_empty};
 pub use deletions::{Deletions, deletions};
 pub use forecast::{Forecasts, forecast, forecast_after_faults};
 pub use last_host::second_fault;

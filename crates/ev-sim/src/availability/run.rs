@@ -24,6 +24,8 @@ pub(super) const UNSEEN_MS: u64 = 2_000;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Summary {
     pub takeovers: u64,
+    /// Starts of the guest from its disks.
+    pub boots: u64,
     /// Guests that went on from memory, and those of them whose old host came back and still had the guest.
     pub went_on: u64,
     pub went_on_from_frozen: u64,
@@ -36,6 +38,7 @@ impl Summary {
         self.takeovers += other.takeovers;
         self.went_on += other.went_on;
         self.went_on_from_frozen += other.went_on_from_frozen;
+        self.boots += other.boots;
         self.unleased_steps += other.unleased_steps;
     }
 }
@@ -54,8 +57,9 @@ pub fn run(seed: u64) -> Summary {
 /// Lets faults happen, heals them, and looks whether all came right. `also` does something more in each step.
 pub(super) fn play(world: &mut World, mut also: impl FnMut(&mut World)) {
     let faulty = world.rng.within(0..12);
-    while world.now_ms < FAULTS_MS + CALM_MS {
-        if world.now_ms < FAULTS_MS {
+    let calm_from_ms = world.now_ms + FAULTS_MS;
+    while world.now_ms < calm_from_ms + CALM_MS {
+        if world.now_ms < calm_from_ms {
             faults(world, faulty);
         } else {
             heal(world);

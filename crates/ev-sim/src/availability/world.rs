@@ -290,6 +290,8 @@ impl World {
             if record.active != active {
                 self.summary.takeovers += 1;
             }
+            let is_start = record.power == Power::On { since: record.generation };
+            self.summary.boots += u64::from(is_start && record.origin != Origin::Memory);
             if let (Origin::Memory, Power::On { since }) = (record.origin, record.power)
                 && since == record.generation
             {
