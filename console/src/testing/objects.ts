@@ -51,6 +51,8 @@ export function host(name: string, change: Partial<Host> = {}): Host {
   return {
     id: 1,
     drives: null,
+    supply: "unwatched",
+    sensors: [],
     name,
     state: "online",
     master: false,

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::maintenance::MaintenanceView;
 use crate::pool::AddressView;
+use crate::sensor::{SensorView, SupplyView};
 
 /// How the pool master sees a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -42,6 +43,11 @@ pub struct HostView {
     /// Absent: the host is silent, is of an older release, or has not checked its drives yet.
     #[serde(default)]
     pub drives: Option<DrivesView>,
+    #[serde(default)]
+    pub supply: SupplyView,
+    /// The host's UPS, management board, software RAID, memory and multipath devices, as far as it has them.
+    #[serde(default)]
+    pub sensors: Vec<SensorView>,
     /// What is wrong on this host.
     pub troubles: Vec<String>,
     /// The host's identity in SNMP 3, which receivers of traps need.

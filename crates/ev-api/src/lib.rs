@@ -38,6 +38,7 @@ pub mod rights;
 pub mod route;
 pub mod routes;
 pub mod schedule;
+pub mod sensor;
 pub mod snapshot;
 pub mod storage;
 pub mod stream;

@@ -41,6 +41,7 @@ pub fn command(record: &Record, node: &Node, cgroup: &Cgroup, program: &str) -> 
     command.env("PATH", search);
     // The drives of the real machine are no part of a lab. A test can put a stand-in here.
     command.env("EVENKEEL_SMARTCTL", record.plan.state_dir(node).join("smartctl"));
+    command.env("EVENKEEL_SENSORS_ROOT", record.plan.node_dir(node).join("sensors"));
     // A backup would otherwise give way to all other machines, and to all other labs.
     command.env("EVENKEEL_BACKUP_NICE", "0");
     for (name, value) in environment(&record.plan, node) {

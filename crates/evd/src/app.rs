@@ -9,10 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
 use ev_api::host::DrivesView;
+use ev_api::sensor::SensorView;
 use ev_api::{ApiError, ErrorCode};
 use ev_audit::Trail;
 use ev_core::ids::StorageId;
 use ev_core::pool::MemoryTracking;
+use ev_core::troubles::SensorSource;
 use ev_core::upgrade::Software;
 use ev_image::ImageTool;
 use ev_vm::control_group::{self, ControlGroupError};
@@ -79,6 +81,7 @@ pub struct App {
     pub meter: Meter,
     /// `None`: the first check of the drives has not ended yet.
     pub drives: watch::Sender<Option<DrivesView>>,
+    pub sensors: watch::Sender<BTreeMap<SensorSource, Vec<SensorView>>>,
     pub missing_drives: MissingDrives,
     pub desk: Desk,
     pub audit: Trail,
@@ -134,6 +137,7 @@ impl App {
             load: Load::default(),
             meter: Meter::default(),
             drives: watch::Sender::new(None),
+            sensors: watch::Sender::default(),
             missing_drives: MissingDrives::default(),
             desk: Desk::default(),
             audit: crate::host::audit::start(&config).context("cannot start the audit trail")?,

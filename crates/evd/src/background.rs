@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod backups;
+pub mod battery;
 pub mod bridges;
 pub mod consensus_group;
 pub mod drills;
@@ -28,6 +29,7 @@ pub mod paths;
 pub mod schedules;
 pub mod scrub;
 pub mod scrub_copies;
+pub mod sensors;
 pub mod snapshot_copies;
 pub mod snapshots;
 pub mod snmp;

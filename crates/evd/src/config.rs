@@ -88,6 +88,9 @@ pub struct Config {
     /// The program of the Availability Manager; next to `evd` if absent.
     #[serde(default)]
     pub am_program: Option<PathBuf>,
+    /// Sensors that raise no alert, with their names as `ev host-list` shows them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ignored_sensors: Vec<String>,
     /// How this host carries each pool network.
     #[serde(default)]
     pub networks: BTreeMap<String, NetworkConfig>,

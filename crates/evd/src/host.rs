@@ -10,6 +10,8 @@ pub mod guest_support;
 pub mod old_code;
 pub mod own_files;
 pub mod packages;
+mod probe;
+pub mod sensors;
 pub mod storage;
 pub mod trial;
 pub mod uids;

@@ -22,9 +22,9 @@ use tokio::sync::watch;
 
 use crate::app::App;
 use crate::background::{
-    audit, backups, bridges, consensus_group, drills, drive_names, drives, feed, heartbeat_targets, history,
+    audit, backups, battery, bridges, consensus_group, drills, drive_names, drives, feed, heartbeat_targets, history,
     host_status, isolation, jobs, journal, keys, leases, maintenance, master, notify, other_pools, own_maintenance,
-    own_record, own_software, paths, schedules, scrub, scrub_copies, snapshot_copies, snapshots, snmp, web,
+    own_record, own_software, paths, schedules, scrub, scrub_copies, sensors, snapshot_copies, snapshots, snmp, web,
 };
 use crate::config::Config;
 use crate::history::History;
@@ -213,6 +213,8 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
     tasks.spawn(backups::sweep(app(), member()));
     tasks.spawn(paths::watch(member()));
     tasks.spawn(drives::watch(app(), member()));
+    tasks.spawn(sensors::watch(app(), member()));
+    tasks.spawn(battery::run(member()));
     tasks.spawn(drive_names::follow(member()));
     tasks.spawn(bridges::watch(app(), member()));
     tasks.spawn(scrub_copies::run(app(), member()));

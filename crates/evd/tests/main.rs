@@ -26,6 +26,7 @@ mod moves;
 mod notify;
 mod other_pools;
 mod pool;
+mod sensors;
 mod snapshots;
 mod snmp;
 mod storage;

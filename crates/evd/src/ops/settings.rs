@@ -43,7 +43,7 @@ fn isolation_address(settings: &Settings) -> String {
 const BLACKOUT_MS: std::ops::RangeInclusive<u64> = 20..=1_000;
 
 /// Below, a busy disk would count as hanging; above, guests would take the disk for failed.
-const STORAGE_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
+pub const STORAGE_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 500..=60_000;
 
 /// Below, an election would pause guests; above, a failed host would keep its VMs for too long.
 const LEASE_MS: std::ops::RangeInclusive<u64> = 2_000..=30_000;

@@ -33,6 +33,7 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
     let missing_drives = app.missing_drives.all();
     troubles.extend(missing_drives.values().cloned());
     let vms = storage(&app.config.state_dir.join("vms")).or_else(|| storage(&app.config.state_dir));
+    let sensors = app.sensors.borrow().values().flatten().cloned().collect();
     HostStatus {
         cpus: app.machine.cpus,
         memory_mib: app.machine.memory_mib,
@@ -51,6 +52,7 @@ pub async fn here(app: &App, member: &Member) -> HostStatus {
         load: app.load.look(&app.config.run_dir.join("vms")),
         usage: app.meter.look(),
         drives: app.drives.borrow().clone(),
+        sensors,
         boot: Some(app.boot),
         software: app.software.borrow().clone(),
         uplinks: member.uplinks.reports(),

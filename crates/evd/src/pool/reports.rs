@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use ev_api::host::DrivesView;
+use ev_api::sensor::SensorView;
 use ev_core::availability::master::FolderView;
 use ev_core::detour::UplinkReport;
 use ev_core::features::FeatureLevel;
@@ -73,6 +74,8 @@ pub struct HostStatus {
     pub usage: Usage,
     #[serde(default)]
     pub drives: Option<DrivesView>,
+    #[serde(default)]
+    pub sensors: Vec<SensorView>,
     /// Identifies the host's present boot. `None`: an older version does not tell.
     #[serde(default)]
     pub boot: Option<Uuid>,

@@ -101,6 +101,9 @@ impl Host {
         command.env("RUST_LOG", format!("{},evd=debug", ev_pool::DEFAULT_LOG_FILTER));
         // No test queries the drives of the real machine. A test can put a stand-in here.
         command.env("EVENKEEL_SMARTCTL", self.state().with_file_name("smartctl"));
+        command.env("EVENKEEL_UPSC", self.state().with_file_name("upsc"));
+        command.env("EVENKEEL_IPMITOOL", self.state().with_file_name("ipmitool"));
+        command.env("EVENKEEL_SENSORS_ROOT", self.state().with_file_name("sensors"));
         command.arg("--config").arg(self.folder.path().join("evd.toml")).stdin(Stdio::null());
         command.stdout(log.try_clone().unwrap()).stderr(log).process_group(0);
         self.daemon = Some(command.spawn().unwrap());

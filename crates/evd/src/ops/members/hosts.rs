@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ev_api::history::{HistoryPart, HostHistoryView};
 use ev_api::host::{HostRemove, HostState, HostView, PathView};
+use ev_api::sensor::SupplyView;
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::authority::Power;
@@ -47,6 +48,8 @@ pub fn without_machine(host: HostView) -> HostView {
         accelerator: String::new(),
         paths: Vec::new(),
         drives: None,
+        supply: SupplyView::Unknown,
+        sensors: Vec::new(),
         troubles: Vec::new(),
         snmp_engine: String::new(),
         vms: Vec::new(),
@@ -74,6 +77,8 @@ fn host_view(member: &Member, state: &PoolState, host: &PoolMember) -> Option<Ho
         accelerator: host.cpu.accelerator.clone(),
         paths: said.as_ref().map_or_else(Vec::new, |said| paths(state, host.id, said)),
         drives: said.as_ref().and_then(|said| said.drives.clone()),
+        supply: said.as_ref().map_or(SupplyView::Unknown, |said| said.found.supply.into()),
+        sensors: said.as_ref().map_or_else(Vec::new, |said| said.sensors.clone()),
         troubles: said.map_or_else(Vec::new, |said| said.troubles),
         snmp_engine: Engine::id_text(member.pool.0, host.id.0),
         vms: state.vms.values().filter(|vm| runs_on(vm, host.id)).map(|vm| vm.name.clone()).collect(),
