@@ -41,6 +41,9 @@ pub struct SetupArgs {
     /// Name of the first administrator, or `none` [default: admin]
     #[arg(long, value_name = "NAME")]
     pub admin: Option<String>,
+    /// The UPS that feeds this host: `usb`, a name in /etc/nut/ups.conf, `existing` for the one in upsmon.conf, or `none`
+    #[arg(long)]
+    pub ups: Option<String>,
     /// Wait this long for the second host, to find the direct links to it [default: 3600, or 0 with --yes]
     #[arg(long, value_name = "SECONDS")]
     pub wait: Option<u64>,

@@ -6,6 +6,7 @@ use ev_api::client::Client;
 use ev_api::host::{HostRemove, HostState, HostView};
 use ev_api::pool::{JoinTokenRequest, PoolJoin, PoolLeave};
 use ev_api::routes::{CreateHostToken, JoinPool, LeavePool, ListHosts, RemoveHost};
+use ev_api::sensor::SensorHealth;
 use ev_api::token::{BadToken, JoinTokenText};
 use ev_api::vm::Done;
 
@@ -112,6 +113,7 @@ pub async fn list(client: &Client, format: Format) -> Result<(), Failure> {
         );
         text.push_str("\n\n");
         text.push_str(&drives(hosts));
+        text.push_str(&sensors(hosts));
         for host in hosts {
             for trouble in &host.troubles {
                 text.push_str(&format!("\n! {}: {trouble}", host.name));
@@ -136,6 +138,26 @@ fn drives(hosts: &[HostView]) -> String {
         }));
     }
     table(["HOST", "DRIVE", "MODEL", "SERIAL", "HEALTH", "WHY"], rows)
+}
+
+/// A table of the sensors, if any host has some. A management board can have hundreds, so its good ones are only counted.
+fn sensors(hosts: &[HostView]) -> String {
+    let mut rows = Vec::new();
+    for host in hosts {
+        let (counted, shown): (Vec<_>, Vec<_>) =
+            host.sensors.iter().partition(|one| one.source == "ipmi" && one.health == SensorHealth::Good);
+        rows.extend(shown.into_iter().map(|one| {
+            let (health, why) = (word(&one.health), or_dash(one.why.as_deref()));
+            [host.name.clone(), one.source.clone(), one.name.clone(), one.reading.clone(), health, why]
+        }));
+        if !counted.is_empty() {
+            rows.push([&host.name, "ipmi", &format!("{} more", counted.len()), "-", "good", "-"].map(str::to_owned));
+        }
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    format!("\n\n{}", table(["HOST", "SOURCE", "SENSOR", "READING", "HEALTH", "WHY"], rows))
 }
 
 /// A host that is not in service is in one of the stages of maintenance, or cannot be heard.

@@ -13,6 +13,7 @@ mod machine;
 mod networks;
 mod settings;
 mod summary;
+mod ups;
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -67,6 +68,7 @@ pub async fn run(global: &Global, options: &SetupArgs) -> Result<(), Failure> {
     if !setup.summary.has_joined {
         setup.add_private_links().await?;
     }
+    setup.offer_ups().await?;
     setup.summary.complete(&setup.client).await?;
     output::show(global.output, &setup.summary, Summary::text)
 }

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::net::IpAddr;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use ev_api::ErrorCode;
@@ -24,6 +25,7 @@ pub enum Change {
     SwitchOn(String),
     Write { path: String, text: String },
     ReloadNetworkManager,
+    Ups(super::ups::Step),
     StartDaemon,
     CreatePool(String),
     Join { token: String, address: IpAddr },
@@ -41,6 +43,7 @@ impl Change {
                 format!("write {path}:\n      {}", lines.join("\n      "))
             }
             Self::ReloadNetworkManager => "run: systemctl reload NetworkManager".to_owned(),
+            Self::Ups(step) => step.describe(),
             Self::StartDaemon => "run: systemctl restart evd".to_owned(),
             Self::CreatePool(name) => format!("make the pool {name}"),
             Self::Join { address, .. } => format!("join the pool of the host {address}"),
@@ -74,18 +77,22 @@ pub fn for_settings(settings: &Settings, all: &[Interface]) -> Result<Vec<Change
     Ok(changes)
 }
 
-/// Replaces a file durably and in one step.
-fn write(path: &Path, text: &str) -> io::Result<()> {
+/// Replaces a file durably and in one step. It keeps its owner and its rights.
+pub fn write(path: &Path, text: &str) -> io::Result<()> {
     let folder = path.parent().expect("the path is absolute");
     fs::create_dir_all(folder)?;
     let mut file = tempfile::NamedTempFile::new_in(folder)?;
+    if let Ok(old) = path.metadata() {
+        fchown(&file, Some(old.uid()), Some(old.gid()))?;
+        file.as_file().set_permissions(old.permissions())?;
+    }
     file.write_all(text.as_bytes())?;
     file.as_file().sync_all()?;
     file.persist(path)?;
     File::open(folder)?.sync_all()
 }
 
-fn systemctl(verb: &str, unit: &str) -> Result<(), Failure> {
+pub fn systemctl(verb: &str, unit: &str) -> Result<(), Failure> {
     let hint =
         format!("journalctl --unit {unit} shows why. Without systemd, start {unit} yourself. Then run ev setup again");
     interfaces::run("systemctl", &[verb, unit]).map(drop).map_err(|error| Failure::local(error.to_string()).hint(hint))
@@ -133,6 +140,7 @@ impl Setup<'_> {
                     .map_err(|error| Failure::local(format!("cannot write {path}: {error}")))?;
             }
             Change::ReloadNetworkManager => systemctl("reload", "NetworkManager")?,
+            Change::Ups(step) => step.take().await?,
             Change::StartDaemon => systemctl("restart", "evd")?,
             Change::CreatePool(name) => {
                 // Nobody needs the token in the answer: root uses the local socket, and people get invitations.

@@ -25,7 +25,7 @@ pub struct Summary {
     pub has_joined: bool,
     pub host_token: Option<String>,
     pub invitation: Option<UserInvited>,
-    missing: Vec<String>,
+    pub missing: Vec<String>,
     has_backup_target: bool,
 }
 
