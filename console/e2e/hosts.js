@@ -1,5 +1,5 @@
 // Checks the charts, drives and warnings of hosts: node hosts.js ADDRESS SECRET
-// h1 has no smartctl. h2 has a good drive and a failing one.
+// h1 has no smartctl. h2 has a good drive, a failing one, and errors of its memory.
 import assert from "node:assert/strict";
 import { findingsInState } from "./axe.js";
 import { accept, open } from "./browser.js";
@@ -20,6 +20,10 @@ await page.getByText("apt install smartmontools").waitFor(within(30));
 await page.getByRole("button", { name: "h2", exact: true }).click();
 const failing = page.getByRole("row", { name: "/dev/made-up-b" });
 await failing.getByText("its own health check fails").waitFor();
+
+console.log("errors of the memory are shown, and a host without a UPS is not called powered");
+await page.getByRole("row", { name: "mc0" }).getByText("12 corrected").waitFor(within(30));
+assert.equal(await page.getByText("no UPS is watched").count(), 2);
 
 console.log("each chart has a figure");
 for (const title of ["Processor", "Memory", "Storage", "Link"]) {

@@ -13,7 +13,7 @@
   import { router, to } from "../router.svelte";
   import { count, list, size, when } from "../words/amounts";
   import { hearing } from "../words/hearing";
-  import { HEALTH_MARKS, drivesInShort } from "../words/hosts";
+  import { HEALTH_MARKS, SUPPLIES, drivesInShort, healthInShort } from "../words/hosts";
   import { isOut } from "../words/maintenance";
 
   const store = connection.store;
@@ -44,6 +44,8 @@
 <div class="hosts">
   {#each store.hosts.slice(0, drawn.rows) as host (host.id)}
     {@const drives = drivesInShort(host.drives)}
+    {@const supply = SUPPLIES[host.supply ?? "unknown"] ?? SUPPLIES.unknown}
+    {@const sensors = healthInShort(host.sensors ?? [])}
     {@const vms = store.vms.filter((vm) => vm.active === host.name)}
     <section class="panel" class:here={here === host.name} class:silent={host.state === "dead"} {@attach here === host.name && intoView}>
       <h2><Mark kind={isOut(host) ? "off" : MARKS[host.state]} size={18} /> {host.name}</h2>
@@ -61,6 +63,8 @@
         <dt>Address</dt><dd><code>{host.api_address}</code></dd>
         <dt>Processor</dt><dd>{host.cpu}{host.cpus ? `, ${count(host.cpus, "thread")}` : ""}</dd>
         <dt>Drives</dt><dd><Mark kind={HEALTH_MARKS[drives.health]} size={14} /> {drives.text}</dd>
+        <dt>Power</dt><dd><Mark kind={supply.mark} size={14} /> {supply.text}</dd>
+        <dt>Sensors</dt><dd><Mark kind={HEALTH_MARKS[sensors.health]} size={14} /> {host.sensors?.length ? sensors.text : "none reported"}</dd>
         <dt>QEMU</dt><dd>{host.qemu_version}, {host.accelerator}</dd>
       </dl>
       <Service {host} />

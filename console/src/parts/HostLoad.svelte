@@ -1,4 +1,4 @@
-<!-- The charts and the drives of one host, which the person chooses. -->
+<!-- The charts, the drives and the sensors of one host, which the person chooses. -->
 <script lang="ts">
   import { api, ask } from "../api/client";
   import type { HostHistory } from "../api/types";
@@ -8,6 +8,7 @@
   import { chartsOf } from "../words/hosts";
   import Chart from "./Chart.svelte";
   import Drives from "./Drives.svelte";
+  import Sensors from "./Sensors.svelte";
 
   /** `first` names the host that is shown until the person chooses another one. */
   const { first }: { first: string } = $props();
@@ -50,7 +51,7 @@
 {#if host}
   <section>
     <div class="head">
-      <h2>Load and drives</h2>
+      <h2>Load and hardware</h2>
       <div class="choice" role="group" aria-label="Shown machine">
         {#each store.hosts as one (one.id)}
           <button aria-pressed={one.name === name} onclick={() => (chosen = one.name)}>{one.name}</button>
@@ -67,6 +68,7 @@
       {#if hasFailed}<p class="quiet">The charts could not be loaded. The page will try again.</p>{/if}
     </div>
     <Drives {host} />
+    <Sensors {host} />
   </section>
 {/if}
 

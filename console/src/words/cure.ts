@@ -27,6 +27,9 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "daemon-silent":
     case "system-disk-fails":
     case "drive-unhealthy":
+    case "on-battery":
+    case "ups-silent":
+    case "hardware-unhealthy":
     case "vote-missing":
     case "link-ports-blocked":
     case "firewall-drops-frames":

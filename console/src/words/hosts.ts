@@ -38,11 +38,23 @@ export function chartsOf(history: HostHistory, memoryMib: number): HostChart[] {
 
 /** All drives of a host in one line, such as `1 failing, 2 good`, with the worst health. */
 export function drivesInShort(drives: Host["drives"]): { health: Drive["health"]; text: string } {
-  const having = (health: string) => drives?.found.filter((drive) => drive.health === health).length ?? 0;
+  return healthInShort(drives?.found ?? []);
+}
+
+export function healthInShort(all: { health: Drive["health"] }[]): { health: Drive["health"]; text: string } {
+  const having = (health: string) => all.filter((one) => one.health === health).length;
   const present = (Object.keys(HEALTH_MARKS) as Drive["health"][]).filter(having);
   const parts = present.map((health) => (health === "warning" ? count(having(health), health) : `${having(health)} ${health}`));
   return { health: present[0] ?? "unknown", text: parts.join(", ") || "health unknown" };
 }
+
+export const SUPPLIES = {
+  unwatched: { mark: "off", text: "no UPS is watched" },
+  mains: { mark: "good", text: "on mains" },
+  battery: { mark: HEALTH_MARKS.warning, text: "on battery" },
+  "low-battery": { mark: "bad", text: "battery low" },
+  unknown: { mark: "off", text: "unknown" },
+} as const;
 
 /** The first statement of a warning. A short prefix such as `SNMP:` is no statement. */
 export function headline(warning: string): string {

@@ -5,6 +5,7 @@
 
 mod pool;
 mod running;
+mod sensors;
 mod vms;
 mod write;
 

@@ -66,7 +66,8 @@ fn hosts(out: &mut Writer<'_>, seen: &Seen) -> fmt::Result {
             (labels, u32::from(path.heard))
         })
     });
-    out.gauge("network_path_up", "1: the host hears the other host on this network.", paths)
+    out.gauge("network_path_up", "1: the host hears the other host on this network.", paths)?;
+    crate::sensors::write(out, seen)
 }
 
 fn alerts(out: &mut Writer<'_>, seen: &Seen) -> fmt::Result {

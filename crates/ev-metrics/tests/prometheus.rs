@@ -46,6 +46,9 @@ fn promtool_accepts_the_metrics_and_their_names() {
     passes(promtool().args(["check", "metrics"]), &text);
     for (series, expected) in [
         (r#"evenkeel_host_online{pool="office",host="beta"}"#, "0"),
+        (r#"evenkeel_host_on_battery{pool="office",host="alpha"}"#, "1"),
+        (r#"evenkeel_ups_charge_ratio{pool="office",host="alpha",source="ups",sensor="a \"rack\""}"#, "0.8"),
+        (r#"evenkeel_sensor_state{pool="office",host="alpha",source="ups",sensor="a \"rack\""}"#, "1.0"),
         (r#"evenkeel_alert_active{pool="office",alert="replicas-differ",object="db01",severity="critical"}"#, "2"),
         (r#"evenkeel_alerts{pool="office",severity="info"}"#, "0"),
         (r#"evenkeel_pool_voters{pool="office"}"#, "3"),

@@ -63,6 +63,8 @@ fn the_page_of_the_hosts_shows_their_load_and_a_failing_drive() {
     let program = lab.plan().state_dir(lab.plan().node("h2").expect("a host of the lab")).join("smartctl");
     fs::write(&program, SMARTCTL).expect("the host has a state folder");
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).expect("the file was written");
+    let counters = "${EVENKEEL_SENSORS_ROOT:?}/sys/devices/system/edac/mc/mc0";
+    lab.shell("h2", &format!("mkdir -p {counters} && cd {counters} && echo 12 >ce_count && echo 0 >ue_count"));
     use_console(&lab, "h1", Pool::create(&lab), "anna", "hosts.js", "");
 }
 
