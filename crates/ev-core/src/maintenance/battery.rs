@@ -23,6 +23,8 @@ use crate::vm::{Desired, Level, Vm};
 
 /// A shorter power failure moves no VM. The other host must have had its mains for this time too.
 pub const LEAVE_AFTER: Duration = Duration::from_secs(30);
+/// The same for a VM that has just left the other host. A failure that lasts this long is no flicker.
+const LEAVE_AGAIN_AFTER: Duration = Duration::from_secs(90);
 /// The pause after a VM's first attempt to move. Each further attempt adds as much.
 const ATTEMPT_PAUSE: Duration = Duration::from_secs(10);
 /// After this number of failed attempts to go back, a VM stays where it is.
@@ -100,8 +102,9 @@ impl BatteryMoves {
             let (Some(Exit::Moves { to }), Some(vm)) = (way.exit(), state.vms.get(&id)) else { continue };
             let (home, is_protected) = (state.homes.get(&id), vm.level != Level::Unprotected);
             // Failures that alternate between the hosts must not send a VM back and forth.
-            let is_early =
-                home.is_some_and(|home| *home != host) && !self.has_had(now, to, Supply::Mains, RETURN_AFTER);
+            let is_early = home.is_some_and(|home| *home != host)
+                && !self.has_had(now, to, Supply::Mains, RETURN_AFTER)
+                && !self.has_had(now, host, Supply::Battery, LEAVE_AGAIN_AFTER);
             if is_early || (is_link_taken && !is_protected) || self.attempt(now, situation, vm).is_none() {
                 continue;
             }

@@ -71,6 +71,14 @@ fn nothing_moves_unless_one_host_reports_battery_and_the_other_one_mains() {
 }
 
 #[test]
+fn vms_leave_again_if_their_new_host_stays_on_battery() {
+    let mut site = Site::new();
+    assert_eq!(site.pass(90, [Battery, Mains]), [H2; 4]);
+    assert_eq!(site.pass(85, [Mains, Battery]), [H2, H2, H2, H1]);
+    assert_eq!(site.pass(60, [Mains, Battery]), [H1; 4]);
+}
+
+#[test]
 fn a_guest_whose_memory_cannot_be_sent_is_not_restarted() {
     let mut site = Site::new();
     site.world.state.members.get_mut(&H2).unwrap().memory_tracking = MemoryTracking::Untried;

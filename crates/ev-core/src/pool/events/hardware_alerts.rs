@@ -26,7 +26,7 @@ impl AlertKind {
                 format!("ups-silent/{host}"),
                 "can't read its UPS",
                 "check the data cable of the UPS, and the services of NUT on this host (systemctl status 'nut-*'). If the UPS is gone \
-                 for good, delete its MONITOR line in /etc/nut/upsmon.conf",
+                 for good, delete its MONITOR line in /etc/nut/upsmon.conf, and restart nut-monitor. Disable that service if no UPS is left",
             ),
             Self::HardwareUnhealthy { host, source, name, .. } => {
                 let (predicate, action) = of_source(*source);
