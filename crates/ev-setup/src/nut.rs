@@ -52,6 +52,8 @@ pub fn sections(text: &str) -> Vec<String> {
 pub struct Monitoring {
     /// Each UPS that feeds this machine, with the number of power supplies that it feeds.
     pub feeds: Vec<(String, u16)>,
+    /// It also counts a UPS that feeds only other machines.
+    pub names_ups: bool,
     /// The machine needs this number of power supplies.
     pub supplies_min: u16,
     pub shutdown_command: String,
@@ -60,11 +62,12 @@ pub struct Monitoring {
 impl Monitoring {
     #[must_use]
     pub fn of(text: &str) -> Self {
-        let mut found = Self { feeds: Vec::new(), supplies_min: 1, shutdown_command: String::new() };
+        let mut found = Self { feeds: Vec::new(), names_ups: false, supplies_min: 1, shutdown_command: String::new() };
         for words in lines(text) {
             match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-                ["MONITOR", ups, supplies, ..] if supplies != "0" => {
-                    found.feeds.push((ups.to_owned(), supplies.parse().unwrap_or(1)));
+                ["MONITOR", ups, supplies, ..] => {
+                    found.names_ups = true;
+                    found.feeds.extend((supplies != "0").then(|| (ups.to_owned(), supplies.parse().unwrap_or(1))));
                 }
                 ["MINSUPPLIES", count, ..] => found.supplies_min = count.parse().unwrap_or(1).max(1),
                 ["SHUTDOWNCMD", command, ..] => command.clone_into(&mut found.shutdown_command),
@@ -77,7 +80,7 @@ impl Monitoring {
     /// Whether the VMs get a time limit at the shutdown. A plain shutdown can wait for them longer than a battery lasts.
     #[must_use]
     pub fn ends_guests_in_time(&self) -> bool {
-        [POWER_OFF_UNIT, "host-stop"].iter().any(|mark| self.shutdown_command.contains(mark))
+        [POWER_OFF_UNIT, "host-stop --within"].iter().any(|mark| self.shutdown_command.contains(mark))
     }
 }
 

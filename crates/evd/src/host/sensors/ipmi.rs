@@ -12,21 +12,22 @@ use crate::host::probe::Probe;
 const TIMEOUT: Duration = Duration::from_secs(50);
 
 /// `ipmitool` calls a sensor without limits `ok` whatever state it reports. These are the beginnings of the bad states.
-const STATES: [(SensorHealth, &str); 3] = [
+const STATES: [(SensorHealth, &str); 2] = [
     (
         Failing,
-        "failure detected|failed|drive fault|in failed array|uncorrectable|ierr|thermal trip|critical overtemperature|frb|\
+        "failure detected|failed|drive fault|in failed array|uncorrectable|ierr|thermal trip|critical overtemperature|frb|bus fatal|bus uncorrectable|\
          transition to critical|transition to non-recoverable|non-redundant: insufficient",
     ),
     (
         Warning,
         "power supply ac lost|ac lost|ac out-of-range|predictive failure|redundancy lost|redundancy degraded|non-redundant|low|\
          transition to non-critical|transition to degraded|limit exceeded|in critical array|rebuild aborted|config error|\
-         configuration error|correctable ecc logging limit|memory scrub failed|memory device disabled",
+         configuration error|correctable ecc logging limit|memory scrub failed|memory device disabled|throttled|soft-power control failure",
     ),
-    // Only the board's maker knows whether these are good.
-    (Unknown, "state asserted|state deasserted|oem"),
 ];
+/// Only the board's maker knows whether any other state is good.
+const GOOD_STATES: &str = "presence detected|present|device present|device enabled|drive present|connected|hot spare|fully redundant|\
+     predictive failure deasserted|limit not exceeded|performance met|transition to ok|transition to running";
 
 #[must_use]
 pub fn probe() -> Probe {
@@ -54,10 +55,11 @@ fn read(text: &str) -> Readings {
     let columns = text.lines().map(|line| line.split('|').map(str::trim).collect::<Vec<_>>());
     let rows: Vec<[&str; 5]> = columns.filter_map(|row| row.try_into().ok()).take(SENSORS_MAX).collect();
     let mut found = Readings::default();
-    for [name, number, status, _, reading] in &rows {
+    for [name, number, status, entity, reading] in &rows {
         let is_unique = rows.iter().filter(|other| other[0] == *name).count() == 1;
         let name = if is_unique { (*name).to_owned() } else { format!("{name} {number}") };
-        if *status == "ns" {
+        // Entity 10 is a power supply. One that was pulled out reports no state at all.
+        if *status == "ns" || (reading.is_empty() && entity.starts_with("10.")) {
             found.unread.push(name);
         } else {
             found.sensors.push(sensor(SensorSource::Ipmi, &name, reading, verdict(status, reading)));
@@ -72,11 +74,20 @@ fn verdict(status: &str, reading: &str) -> Verdict {
         "unc" => (Warning, "its reading is too high"),
         "lcr" | "lnr" => (Failing, "its reading is critically low"),
         "ucr" | "unr" => (Failing, "its reading is critically high"),
-        "ok" => STATES.iter().find_map(|(health, marks)| {
-            let is_marked = |state: &&str| marks.split('|').any(|mark| state.to_lowercase().starts_with(mark));
-            let state = reading.split(", ").filter(|state| !state.ends_with("Failure Deasserted")).find(is_marked)?;
-            Some((*health, if *health == Unknown { "the board's manual explains this state" } else { state }))
-        })?,
+        "ok" => {
+            let is_figure = |state: &str| state.starts_with(|first: char| first.is_ascii_digit() || first == '-');
+            let is_good =
+                |state: &str| is_figure(state) || GOOD_STATES.split('|').any(|good| good.eq_ignore_ascii_case(state));
+            let others = || reading.split(", ").filter(|state| !state.is_empty() && !is_good(state));
+            others().next()?;
+            let bad = STATES.iter().find_map(|(health, marks)| {
+                Some((
+                    *health,
+                    others().find(|state| marks.split('|').any(|mark| state.to_lowercase().starts_with(mark)))?,
+                ))
+            });
+            bad.unwrap_or((Unknown, "the board's manual explains this state"))
+        }
         _ => (Unknown, "ipmitool gives no verdict"),
     };
     Some((health, why.to_owned()))
@@ -92,12 +103,13 @@ mod tests {
             "Status | 62h | ok  | 10.1 | Presence detected\n\
              Status | 63h | ok  | 10.2 | Presence detected, Power Supply AC lost\n\
              Fan    | 30h | ok  |  7.1 | Predictive Failure Deasserted\n\
-             Rail   | 31h | ok  |  7.1 | State Asserted\n\
+             Rail   | 31h | ok  |  7.1 | Device Absent\n\
+             PS 3   | 64h | ok  | 10.3 |\n\
              Slot   | 32h | ns  |  7.1 | No Reading\nGet SDR 0034 command failed\n",
         );
         let seen: Vec<_> = found.sensors.iter().map(|one| (one.name.as_str(), one.health)).collect();
         let good = SensorHealth::Good;
         assert_eq!(seen, [("Status 62h", good), ("Status 63h", Warning), ("Fan", good), ("Rail", Unknown)]);
-        assert_eq!(found.unread, ["Slot"]);
+        assert_eq!(found.unread, ["PS 3", "Slot"]);
     }
 }

@@ -33,7 +33,7 @@ fn look(root: &Path, device: &Path, patience: Patience) -> Found {
     }
     let (paths, mut working, mut change_s) = (names_in(&device.join("slaves"))?, 0, 0);
     for path in paths.iter().map(|name| device.join("slaves").join(name).join("device")) {
-        if matches!(word(&path, "state")?.as_str(), "running" | "live") {
+        if matches!(word(&path, "state").as_deref(), Ok("running" | "live")) {
             working += 1;
             change_s = change_s.max(iscsi_change_s(root, &path)?.unwrap_or(0));
         }
@@ -41,9 +41,9 @@ fn look(root: &Path, device: &Path, patience: Patience) -> Found {
     let needed_ms = change_s.saturating_mul(1_000 * patience.part);
     let early = "VMs would drop their replicas before Linux has changed to another path";
     let verdict = match working {
-        0 => Some((Failing, "no path works".to_owned())),
-        1 => Some((Warning, "only one path works".to_owned())),
-        _ if working < paths.len() => Some((Warning, "a path has failed".to_owned())),
+        0 => Some((Failing, "no path is known to work".to_owned())),
+        1 => Some((Warning, "only one path is known to work".to_owned())),
+        _ if working < paths.len() => Some((Warning, "not all paths are known to work".to_owned())),
         _ if needed_ms > patience.storage_timeout_ms_max => {
             Some((Warning, format!("{early}. Shorten the timeouts of iSCSI, as the manual's page iscsi.md shows")))
         }

@@ -29,9 +29,19 @@ pub fn probe() -> Probe {
 }
 
 pub async fn check(upsc: &mut Probe) -> (Supply, Readings) {
-    let files = || Ok((Monitoring::of(&nut::read(&root(), "upsmon.conf")?), is_upsmon_running(&root())));
+    let files = || {
+        let monitoring = Monitoring::of(&nut::read(&root(), "upsmon.conf")?);
+        // upsmon ends when it has ordered the shutdown.
+        Ok((monitoring, is_upsmon_running(&root()) || root().join("run").join(nut::POWER_OFF_UNIT).exists()))
+    };
     let (monitoring, is_running) =
         match tokio::task::spawn_blocking(files).await.map_err(std::io::Error::from).flatten() {
+            Ok((monitoring, true)) if !monitoring.names_ups => {
+                return (
+                    Supply::Unknown,
+                    Readings::failed("upsmon is running, but its upsmon.conf names no UPS".to_owned()),
+                );
+            }
             Ok((monitoring, _)) if monitoring.feeds.is_empty() => return (Supply::Unwatched, Readings::default()),
             Ok(found) => found,
             Err(error) => return (Supply::Unknown, Readings::failed(error.to_string())),
@@ -45,8 +55,9 @@ pub async fn check(upsc: &mut Probe) -> (Supply, Readings) {
         readings.sensors.push(view);
     }
     let supply = together(&feeds, monitoring.supplies_min);
-    // upsmon ends when it has ordered the shutdown.
-    let fault = if !is_running && supply != Supply::LowBattery {
+    let fault = if !is_running && supply.is_battery() {
+        Some("it is not running. Before the battery is empty, run there: systemctl start evenkeel-power-off")
+    } else if !is_running {
         Some("it is not running, so a low battery would not shut this host down. Run there: ev setup --ups existing")
     } else {
         (!monitoring.ends_guests_in_time())
@@ -71,7 +82,9 @@ fn read(name: &str, text: &str) -> Result<(Supply, SensorView), String> {
     let has = |word: &str| value("ups.status").is_some_and(|status| status.split_whitespace().any(|one| one == word));
     let (supply, words) = match (has("OL"), has("OB")) {
         _ if has("FSD") => (Supply::LowBattery, "shutting down"),
-        _ if has("CAL") => (Supply::Mains, "testing its battery"),
+        // These are no reason to leave this host, and none to move there.
+        _ if has("OFF") => (Supply::Unknown, "off"),
+        (is_online, is_drawing) if has("CAL") && (is_drawing || !is_online) => (Supply::Unknown, "testing its battery"),
         (true, false) => (Supply::Mains, "on mains"),
         (false, true) if has("LB") => (Supply::LowBattery, "battery low"),
         (false, true) => (Supply::Battery, "on battery"),
@@ -84,7 +97,8 @@ fn read(name: &str, text: &str) -> Result<(Supply, SensorView), String> {
         runtime_s.map(|time| format!(", lasts {} min", time / 60)),
     ];
     let reading = words.to_owned() + &figures.into_iter().flatten().collect::<String>();
-    let faults: Vec<&str> = FAULTS.iter().filter(|(word, _)| has(word)).map(|(_, fault)| *fault).collect();
+    let mut faults: Vec<&str> = FAULTS.iter().filter(|(word, _)| has(word)).map(|(_, fault)| *fault).collect();
+    faults.extend((has("LB") && !supply.is_battery()).then_some("its battery is nearly empty"));
     let verdict = (!faults.is_empty()).then(|| (SensorHealth::Warning, faults.join("; ")));
     Ok((supply, SensorView { charge_percent, runtime_s, ..sensor(SensorSource::Ups, name, &reading, verdict) }))
 }
@@ -112,9 +126,10 @@ mod tests {
         let supply = |status: &str| read("ups", &format!("ups.status: {status}\n")).map_or(Unknown, |found| found.0);
         assert_eq!(
             ["OL CHRG LB", "OB CAL LB", "OL DISCHRG", "OB DISCHRG", "OB LB"].map(supply),
-            [Mains, Mains, Mains, Battery, LowBattery]
+            [Mains, Unknown, Mains, Battery, LowBattery]
         );
-        assert_eq!(["WAIT", "", "OL OB", "OFF", "OBX"].map(supply), [Unknown; 5]);
+        assert_eq!(read("ups", "ups.status: OB CAL LB").unwrap().1.health, SensorHealth::Warning);
+        assert_eq!(["WAIT", "", "OL OB", "OL OFF", "OBX"].map(supply), [Unknown; 5]);
     }
 
     #[test]
