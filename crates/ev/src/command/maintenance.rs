@@ -10,6 +10,7 @@ use ev_api::pool::MemberView;
 use ev_api::routes::{BeginMaintenance, EndMaintenance, PlanMaintenance, ShowJob, ShowPool, ShowVersion};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode, VersionView};
+use tokio::time::timeout;
 
 use super::confirm::confirm_plan;
 use super::host::print_notes;
@@ -27,6 +28,8 @@ const LOOK: Duration = Duration::from_millis(500);
 const DAEMON_START_MAX: Duration = Duration::from_secs(20);
 /// For a change of the votes, which takes less than a second. If all hosts end, nobody can take the vote.
 const VOTES_MAX: Duration = Duration::from_secs(5);
+/// `host-stop` ends at most this long after its limit, even if a request hangs. A battery does not wait.
+const OVERTIME_MAX: Duration = Duration::from_secs(10);
 /// Without a pool master for so long, nothing can be moved any more.
 const NO_MASTER_MAX: Duration = Duration::from_secs(30);
 
@@ -48,7 +51,14 @@ pub async fn run(global: &Global, command: MaintenanceCommand) -> Result<(), Fai
         MaintenanceCommand::Stop { within, from_systemd } => {
             let purpose = if from_systemd { end_of_system() } else { Some(MaintenancePurpose::PowerOff) };
             match purpose {
-                Some(purpose) => stop(&connect::local(global), purpose, Duration::from_secs(within)).await,
+                Some(purpose) => {
+                    let (local, within) = (connect::local(global), Duration::from_secs(within));
+                    let stopped = timeout(within.saturating_add(OVERTIME_MAX), stop(&local, purpose, within)).await;
+                    stopped.unwrap_or_else(|_| {
+                        Err(ApiError::new(ErrorCode::TimedOut, "there is no time left, and evd has not answered")
+                            .into())
+                    })
+                }
                 None => Ok(()),
             }
         }
@@ -127,7 +137,7 @@ fn purpose_of(jobs: &str) -> Option<MaintenancePurpose> {
 /// Empties this host. If another host is about to come back, it waits for that one first.
 async fn stop(local: &Client, purpose: MaintenancePurpose, within: Duration) -> Result<(), Failure> {
     let start = Instant::now();
-    let Some(version) = reach_daemon(local).await else {
+    let Ok(version) = timeout(within.clamp(VOTES_MAX, DAEMON_START_MAX), reach_daemon(local)).await else {
         eprintln!(
             "evd does not answer here, so no VM is moved or shut down. Protected VMs continue or restart on the other host"
         );
@@ -174,13 +184,11 @@ async fn stop(local: &Client, purpose: MaintenancePurpose, within: Duration) -> 
 }
 
 /// An upgrade or a fault can have restarted evd just before the system ends.
-async fn reach_daemon(local: &Client) -> Option<VersionView> {
-    let start = Instant::now();
+async fn reach_daemon(local: &Client) -> VersionView {
     loop {
         match local.ask(ShowVersion {}).await {
-            Ok(version) => return Some(version),
-            Err(_) if start.elapsed() < DAEMON_START_MAX => tokio::time::sleep(LOOK).await,
-            Err(_) => return None,
+            Ok(version) => return version,
+            Err(_) => tokio::time::sleep(LOOK).await,
         }
     }
 }
@@ -237,6 +245,18 @@ mod tests {
     use super::*;
     use ev_api::maintenance::LeavingWay;
     use ev_api::pool::MemberKind;
+
+    #[tokio::test]
+    async fn a_daemon_that_hangs_does_not_use_up_the_battery() {
+        let folder = tempfile::tempdir().unwrap();
+        let socket = folder.path().join("evd.sock");
+        let (_silent, local) = (
+            std::os::unix::net::UnixListener::bind(&socket).unwrap(),
+            Client::new(ev_api::client::Target::Local(socket)),
+        );
+        let stopped = timeout(DAEMON_START_MAX, stop(&local, MaintenancePurpose::PowerOff, LOOK)).await;
+        assert!(matches!(stopped, Ok(Ok(()))));
+    }
 
     #[test]
     fn systemds_jobs_tell_a_reboot_from_a_shutdown() {

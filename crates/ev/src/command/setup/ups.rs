@@ -67,7 +67,8 @@ impl Step {
 async fn await_mains(ups: &str) -> Result<(), Failure> {
     let begun = Instant::now();
     loop {
-        let status = run("timeout", &["5", "upsc", "--", ups, "ups.status"]).unwrap_or_else(|error| error.to_string());
+        let status = run("timeout", &["--verbose", "5", "upsc", "--", ups, "ups.status"])
+            .unwrap_or_else(|error| error.to_string());
         let has = |word: &str| status.split_whitespace().any(|one| one == word);
         if has("OL") && !["OB", "FSD", "OFF"].into_iter().any(has) {
             return Ok(());
@@ -89,15 +90,21 @@ fn add(file: &'static str, text: &str) -> Step {
     Step::Add { file, text: text.to_owned(), secret: None }
 }
 
+/// Removes this machine's address from the name of a UPS.
+fn local_name(ups: &str) -> &str {
+    ups.trim_end_matches(":3493").trim_end_matches("@localhost").trim_end_matches("@127.0.0.1")
+}
+
 /// `defined` are the names in `ups.conf`.
 fn plan(choice: &str, monitoring: &Monitoring, defined: &[String]) -> Result<Vec<Step>, Failure> {
     let mode = read("nut.conf")?;
     let Some(mode) = mode.lines().rev().find_map(|line| line.trim().strip_prefix("MODE=")) else {
         return Err(Failure::local("NUT is not installed").hint("run apt install nut, and then repeat this command"));
     };
-    let (own, is_defined) = (format!("{choice}@localhost"), defined.iter().any(|name| name == choice));
+    // An address needs no name server.
+    let (own, is_defined) = (format!("{choice}@127.0.0.1"), defined.iter().any(|name| name == choice));
     let mut watched: Vec<String> = monitoring.feeds.iter().map(|(ups, _)| ups.clone()).collect();
-    let is_new = choice != EXISTING && !watched.iter().any(|ups| *ups == own || ups == choice);
+    let is_new = choice != EXISTING && !watched.iter().any(|ups| local_name(ups).eq_ignore_ascii_case(choice));
     let is_known = if is_new { is_defined || choice == USB } else { !watched.is_empty() };
     if !is_known {
         let hint = "for a UPS on USB, answer usb. The manual's page power.md shows how to add any other one";
@@ -161,8 +168,7 @@ impl Setup<'_> {
             Proposed::Sure(proposed.to_owned()),
             |typed| {
                 let mut known = defined.iter().map(String::as_str).chain([USB, EXISTING, NONE]);
-                let choice =
-                    known.find(|name| name.eq_ignore_ascii_case(typed.trim_end_matches("@localhost"))).unwrap_or(typed);
+                let choice = known.find(|name| name.eq_ignore_ascii_case(local_name(typed))).unwrap_or(typed);
                 if choice == NONE { Ok(Vec::new()) } else { plan(choice, &monitoring, &defined) }
             },
         )?;
