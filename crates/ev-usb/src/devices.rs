@@ -6,11 +6,14 @@ use std::net::TcpStream;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use ev_setup::interfaces::run;
 use rustix::fs::OFlags;
 
+/// A request fails if `usbip` or `modprobe` takes longer.
+const PROGRAM_TIMEOUT: Duration = Duration::from_secs(10);
 const HUB_CLASS: &str = "09";
 /// Values of `usbip_status`.
 const AVAILABLE: &str = "1";
@@ -44,6 +47,21 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         Err(error) => bail!("cannot read {}: {error}", folder.display()),
     }
+}
+
+/// Other guests must not wait for a device that hangs. Such a program can't always be killed, so only a thread waits for its end.
+fn run(program: &'static str, arguments: &[&str]) -> Result<()> {
+    let ((ended, outcome), arguments) = (std::sync::mpsc::channel(), arguments.join(" "));
+    std::thread::spawn(move || {
+        static RUNNING: Mutex<()> = Mutex::new(());
+        let result = match RUNNING.try_lock() {
+            Ok(_alone) => ev_setup::interfaces::run(program, &arguments.split(' ').collect::<Vec<_>>()),
+            Err(_) => Err(std::io::Error::other("an earlier program still hangs. Unplug its device")),
+        };
+        ended.send(result)
+    });
+    outcome.recv_timeout(PROGRAM_TIMEOUT).with_context(|| format!("{program} hangs. Unplug the device"))??;
+    Ok(())
 }
 
 /// A device chooses its own texts, so control characters are removed.

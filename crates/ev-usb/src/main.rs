@@ -65,7 +65,14 @@ fn list(shares: &Shares, all: &[Device]) -> Result<()> {
     row(["PORT", "ID", "NAME", "GUEST", "STATE", "DEVICE"]);
     let (known, damaged) = shares.all()?;
     for device in all.iter().filter(|device| !known.values().any(|share| share.is_of(device))) {
-        row([&device.port, &device.id, "-", "-", "not shared", &device.title]);
+        row([
+            &device.port,
+            &device.id,
+            "-",
+            "-",
+            if device.is_attached() { "attached" } else { "not shared" },
+            &device.title,
+        ]);
     }
     for (name, share) in &known {
         let (port, state, title) =
@@ -84,10 +91,15 @@ fn share(shares: &Shares, all: &[Device], name: &Name, port: &str, guest: IpAddr
     ensure!(!guest.is_unspecified() && !guest.is_multicast(), "{guest} is not the address of one guest");
     device.check_unused()?;
     let new = Share { socket: device.socket.clone(), id: device.id.clone(), guest };
-    for (other, old) in shares.all()?.0 {
-        if (other == *name || old.is_of(device)) && (&other, &old) != (name, &new) {
+    let known = shares.all()?.0;
+    for (other, old) in &known {
+        if (other == name || old.is_of(device)) && (other, old) != (name, &new) {
             bail!("{} is shared as {other} with {}. First run: ev-usb unshare {other}", old.id, old.guest);
         }
+    }
+    if !known.contains_key(name) {
+        // An earlier guest can still have it.
+        device.release()?;
     }
     shares.save(name, &new)?;
     println!(
@@ -110,5 +122,8 @@ fn unshare(shares: &Shares, all: &[Device], name: &Name) -> Result<()> {
     // The guest must not attach the device again.
     shares.remove(name)?;
     let old = old.context("the damaged file is removed. If a guest still uses the device, unplug the device once")?;
-    all.iter().filter(|device| old.is_of(device)).try_for_each(Device::release)
+    all.iter().filter(|device| old.is_of(device)).try_for_each(Device::release).or_else(|error| {
+        shares.save(name, &old)?;
+        Err(error.context("the device is still shared. Unplug it, and repeat this command"))
+    })
 }
