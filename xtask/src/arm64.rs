@@ -1,4 +1,4 @@
-//! Builds the quorum server for arm64. Debian's Rust compiler does that, because it needs no source but Debian's archive (ADR 98).
+//! Builds the quorum server and `ev-usb` for arm64. Debian's Rust compiler does that, because it needs no source but Debian's archive (ADR 98).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -18,7 +18,7 @@ usr=$(dirname "$0")/usr
 LD_LIBRARY_PATH="$usr/lib/x86_64-linux-gnu:$usr/lib" exec "$usr/bin/rustc" --sysroot "$usr" "$@"
 "#;
 
-/// Returns the folder with the program.
+/// Returns the folder with the programs.
 pub fn build_quorum_server() -> Result<PathBuf> {
     setup::install_missing(&["gcc-aarch64-linux-gnu", "libc6-dev-arm64-cross"])?;
     let (compiler, folder) = (target().join("arm64/compiler"), target().join("arm64/build"));
@@ -26,7 +26,19 @@ pub fn build_quorum_server() -> Result<PathBuf> {
         step("unpacking a compiler for arm64", 40, || unpack(&compiler))?;
     }
     let mut build = cargo();
-    build.args(["build", "--release", "--package", "ev-quorumd", "--target", TRIPLE, "--target-dir"]).arg(&folder);
+    build
+        .args([
+            "build",
+            "--release",
+            "--package",
+            "ev-quorumd",
+            "--package",
+            "ev-usb",
+            "--target",
+            TRIPLE,
+            "--target-dir",
+        ])
+        .arg(&folder);
     build.env("RUSTC", compiler.join("rustc")).env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
     step("building the quorum server for arm64", 900, || show(&mut build))?;

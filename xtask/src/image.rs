@@ -24,7 +24,7 @@ const PACKAGES: [&str; 6] = [
     "firmware-bnx2,firmware-bnx2x,firmware-qlogic,firmware-realtek,firmware-intel-misc,amd64-microcode,intel-microcode",
     "systemd-sysv,dbus,udev,libpam-systemd,login,linux-sysctl-defaults,openssh-server",
     "dosfstools,e2fsprogs,xfsprogs,squashfs-tools",
-    "chrony,cifs-utils,guestfish,libguestfs-xfs,smartmontools,tzdata",
+    "chrony,cifs-utils,guestfish,ipmitool,libguestfs-xfs,nut,smartmontools,tzdata",
     "bash-completion,iputils-ping,less,man-db,nano,wget",
 ];
 

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::run::quiet;
+use crate::run::{quiet, target};
+use crate::steps::step;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 /// Between two tries at what needs the network.
@@ -64,6 +65,22 @@ pub fn unpack(names: &[String], options: &[String], into: &Path) -> Result<()> {
         quiet(Command::new("dpkg-deb").arg("--extract").arg(entry?.path()).arg(into))?;
     }
     Ok(())
+}
+
+/// Unpacks packages with what they need into `target/<folder>`, unless that exists. Installed ones would start daemons.
+pub fn unpack_once(folder: &str, names: &[&str]) -> Result<()> {
+    let folder = target().join(folder);
+    if folder.exists() {
+        return Ok(());
+    }
+    step(&format!("unpacking {}", names.join(" ")), 10, || {
+        let fresh = tempfile::tempdir_in(target())?;
+        // The packages of Debian 13 have only /usr/sbin.
+        fs::create_dir(fresh.path().join("sbin"))?;
+        let names = with_what_they_need(names)?;
+        with_patience(|| unpack(&names, &[], fresh.path()))?;
+        Ok(fs::rename(fresh.keep(), &folder)?)
+    })
 }
 
 /// Downloads what the system in `root` needs to get these packages from the backports for its `release`.

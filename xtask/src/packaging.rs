@@ -96,8 +96,10 @@ fn prepare(programs: &Path, ev: &Path, source: &Path) -> Result<()> {
     }
     // A copy, because debhelper writes into it.
     quiet(Command::new("cp").arg("-r").arg(workspace().join("packaging/debian")).arg(source))?;
-    // One machine can have both packages, so each has a file of its own.
-    fs::copy(workspace().join("packaging/apt/evenkeel.pref"), source.join("made/evenkeel-quorum.pref"))?;
+    // One machine can have several packages, so each has a file of its own.
+    for name in ["evenkeel-quorum", "evenkeel-usb"] {
+        fs::copy(workspace().join("packaging/apt/evenkeel.pref"), source.join(format!("made/{name}.pref")))?;
+    }
     quiet(Command::new(ev).arg("man-pages").arg(&manual))?;
     for (shell, name) in [("bash", "ev"), ("zsh", "_ev"), ("fish", "ev.fish")] {
         fs::write(completion.join(name), quiet(Command::new(ev).args(["completion", shell]))?)?;
@@ -115,7 +117,7 @@ mod tests {
 
     use super::*;
 
-    const PACKAGES: [&str; 3] = OWN_PACKAGES;
+    const PACKAGES: [&str; 4] = OWN_PACKAGES;
     /// Units of systemd itself that ours name.
     const TARGETS: [&str; 7] = ["basic", "multi-user", "network", "network-online", "remote-fs", "shutdown", "sysinit"];
 
@@ -193,7 +195,7 @@ mod tests {
         }
         PACKAGES.iter().for_each(|package| install(package, root.path()));
         fs::create_dir_all(root.path().join("usr/bin")).unwrap();
-        for program in ["sh", "sleep"] {
+        for program in ["sh", "sleep", "touch"] {
             fs::copy(format!("/usr/bin/{program}"), root.path().join("usr/bin").join(program)).unwrap();
         }
         let mut found = Vec::new();
@@ -205,7 +207,7 @@ mod tests {
             fs::copy(&path, units.join(unit)).unwrap();
             found.push(unit.to_owned());
         }
-        assert_eq!(found.len(), 6, "{found:?}");
+        assert_eq!(found.len(), 8, "{found:?}");
         let mut verify = Command::new("systemd-analyze");
         let output = verify.args(["verify", "--man=no", "--root"]).arg(root.path()).args(&found).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);

@@ -10,7 +10,7 @@ use crate::run::{cargo, show, target};
 use crate::steps::step;
 
 /// The programs of the product.
-pub const PROGRAMS: [&str; 6] = ["ev", "ev-am", "ev-backup", "ev-machine", "ev-quorumd", "evd"];
+pub const PROGRAMS: [&str; 7] = ["ev", "ev-am", "ev-backup", "ev-machine", "ev-quorumd", "ev-usb", "evd"];
 
 /// Makes a build of programs use the same crates as a build of the tests. The example says why.
 const AS_FOR_TESTS: [&str; 2] = ["--example", "test-features"];

@@ -17,7 +17,7 @@ use crate::run::{quiet, target};
 const EARLIER_LIST: &str = "Packages.earlier";
 const TRIAL_KEY: &str = "Evenkeel trial repository";
 /// `packaging/apt` lets hosts take only these from the repository.
-pub const OWN_PACKAGES: [&str; 3] = ["evenkeel", "evenkeel-machine", "evenkeel-quorum"];
+pub const OWN_PACKAGES: [&str; 4] = ["evenkeel", "evenkeel-machine", "evenkeel-quorum", "evenkeel-usb"];
 
 /// Where the repository is, and who signs it.
 #[derive(Debug, Default, clap::Args)]

@@ -113,16 +113,9 @@ pub fn for_slow_tests() -> Result<()> {
     crate::python::ensure()?;
     // A test mounts a kernel for guestfish there, and containers lack the folder.
     std::fs::create_dir_all("/lib/modules")?;
-    let (servers, s3) = (target().join("backup-servers"), target().join("s3-server"));
-    if !servers.exists() {
-        // An installed OpenSSH would listen on the network.
-        step("unpacking servers for the tests of backups", 10, || {
-            let fresh = tempfile::tempdir_in(target())?;
-            let names = packages::with_what_they_need(&["openssh-server", "rclone"])?;
-            packages::with_patience(|| packages::unpack(&names, &[], fresh.path()))?;
-            Ok(std::fs::rename(fresh.keep(), &servers)?)
-        })?;
-    }
+    packages::unpack_once("backup-servers", &["openssh-server", "rclone"])?;
+    packages::unpack_once("sensors", &["ipmitool", "nut-client", "nut-server", "openipmi"])?;
+    let s3 = target().join("s3-server");
     // Debian's rclone is too old to serve S3.
     if has_micromamba() && !s3.join("bin/rclone").exists() {
         step("installing an S3 server", 30, || {

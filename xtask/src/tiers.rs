@@ -63,10 +63,12 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 
 /// Selects the scenarios that run only with `--long`. Some have as many VMs as the machine can bear, and measure what the product
 /// costs. Some install the packages, and some take many snapshots or backups.
-const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|installer|packages|setup|small_machines|upgrades|week)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
+const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|installer|packages|power|setup|small_machines|upgrades|usb|week)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
-const SLOW_TESTS: [&str; 41] = [
+const SLOW_TESTS: [&str; 43] = [
+    "a_ups_is_an_alert_within_ten_seconds_and_its_silence_ends_none",
+    "a_dead_fan_and_a_dead_power_supply_are_alerts_until_the_board_says_otherwise",
     "a_damaged_registry_is_named_and_hides_no_file",
     "a_small_file_needs_under_a_tenth_of_a_disk_with_4_gib",
     "the_drives_of_windows_are_browsed_beside_a_damaged_file_system",
@@ -205,6 +207,7 @@ mod tests {
             "ev-vm/tests/checkpoint.rs",
             "ev-vm/tests/clock.rs",
             "ev-vm/tests/secure_boot.rs",
+            "evd/tests/sensors.rs",
             "evd/tests/load.rs",
             "evd/tests/console.rs",
             "ev-sim/tests/isolation.rs",

@@ -59,7 +59,7 @@ const AGENT_HOOK: &str = "#!/bin/sh\n[ \"$1\" = freeze ] && [ -e /tmp/agent-hang
                           seconds=$(cat /tmp/agent-hangs)\nrm /tmp/agent-hangs\nsleep \"$seconds\"\n";
 
 /// Units that a guest in a lab does not need. Together they take an emulated processor ten seconds.
-const MASKED_UNITS: [&str; 33] = [
+pub(super) const MASKED_UNITS: [&str; 33] = [
     "dev-hugepages.mount",
     "dev-mqueue.mount",
     "getty@tty1.service",

@@ -12,7 +12,7 @@ use crate::{packages, repository, second_qemu, setup};
 const PACKAGES: &str = "systemd-sysv,dbus,ca-certificates,qemu-system-x86,qemu-utils,ovmf,swtpm,bzip2,xz-utils,zstd,iproute2,restic,openssh-client";
 
 /// What the scenarios use besides. busybox serves the repository.
-const TOOLS: &str = "wget,busybox,libfaketime";
+const TOOLS: &str = "wget,busybox,libfaketime,nut";
 
 /// Each program for which `ev setup` prints the commands for a bridge.
 const NETWORK_MANAGERS: &str =
@@ -28,6 +28,7 @@ fn ensure_with_network_managers() -> Result<()> {
 pub fn ensure() -> Result<()> {
     setup::install_missing(&["apt-utils"])?;
     ensure_with_network_managers()?;
+    super::usb::ensure()?;
     let all = format!("{PACKAGES},{TOOLS}");
     let inputs = Inputs::default().text(&all);
     let twelve = cache::ensure("machine", &inputs, |folder| debian::bootstrap(&folder.join("root"), &all))?;
@@ -51,8 +52,9 @@ mod tests {
     #[test]
     fn the_machine_has_what_our_packages_depend_on() {
         let control = include_str!("../../../packaging/debian/control");
-        // Only machines from the installer image have that package.
-        let entries = control.split("\n\n").filter(|entry| !entry.starts_with("Package: evenkeel-machine"));
+        // Only emulated machines have these packages.
+        let others = ["Package: evenkeel-machine", "Package: evenkeel-usb"];
+        let entries = control.split("\n\n").filter(|entry| !others.iter().any(|name| entry.starts_with(name)));
         let lists = entries.flat_map(str::lines).filter_map(|line| line.strip_prefix("Depends:"));
         let names = lists.flat_map(|list| list.split(',')).filter_map(|entry| entry.split_whitespace().next());
         for name in names.filter(|name| !name.starts_with('$')) {

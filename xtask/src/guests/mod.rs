@@ -12,6 +12,7 @@ pub mod kernel;
 pub mod machine;
 mod share_servers;
 mod tiny;
+mod usb;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 # /io/settings.sh sets CHECKOUT, TARGET and MODULES.
 set -e
 . /io/settings.sh
-export PATH=/usr/sbin:/usr/bin HOME=/tmp
+export PATH=/usr/sbin:/usr/bin HOME=/tmp EV_TEST_EMULATED_MACHINE=1
 mkdir -p /proc /sys /dev /run /tmp /mnt /var/tmp /var/lib
 chmod 755 /
 mount -t proc proc /proc

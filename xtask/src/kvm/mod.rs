@@ -28,6 +28,8 @@ use crate::{setup, speed};
 
 /// A test with this in its name runs while a compiler competes with it for the processors.
 const BESIDE_A_COMPILER: &str = "beside_a_compiler";
+/// These tests change the whole machine, so each gets an emulated one even if this machine's KVM works.
+const ONLY_EMULATED: &str = "kvm::iscsi::";
 /// Deadlines of tests are this many times as long in the emulated machine, by its own slow clock.
 const EMULATED_SLOWNESS: f64 = 4.0;
 /// The last lines of a failed test's output that are shown.
@@ -103,7 +105,12 @@ impl Runner {
     fn test(&self, name: &str, job: &Job) -> Result<bool> {
         let (path, start) = (job.folder.join("output.log"), Instant::now());
         let compiler = name.contains(BESIDE_A_COMPILER).then(BusyCompiler::start).transpose()?;
-        let ran = self.run(job, File::create(&path)?.into());
+        let output = File::create(&path)?.into();
+        let ran = if name.starts_with(ONLY_EMULATED) && self.emulated.is_none() {
+            Machine::prepare(self.slowness)?.run(job, output)
+        } else {
+            self.run(job, output)
+        };
         compiler.map(BusyCompiler::stop).transpose()?;
         let output = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
         let has_passed = matches!(ran, Ok(true)) && output.contains("test result: ok. 1 passed");

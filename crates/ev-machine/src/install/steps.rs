@@ -134,8 +134,9 @@ impl Installation<'_> {
     }
 
     fn configure(&self) -> Result<()> {
-        let other = if self.plan.chosen.role() == Role::Host { "evenkeel-quorum" } else { "evenkeel" };
-        in_target(&["dpkg", "--purge", other], "")?;
+        let others: &[&str] =
+            if self.plan.chosen.role() == Role::Host { &["evenkeel-quorum", "evenkeel-usb"] } else { &["evenkeel"] };
+        in_target(&[&["dpkg", "--purge"], others].concat(), "")?;
         for (name, text) in system::files(self.plan, &self.partitions, Uuid::new_v4()) {
             write(&format!("/etc/{name}"), &text, 0o644)?;
         }
