@@ -269,8 +269,7 @@ fn the_manuals_recipe_encrypts_the_drives_of_a_host_that_was_installed_without()
     assert_says(&server.run("ev check").unwrap_err(), &["the default storage is not encrypted"]);
     // A host that was installed by hand has only an empty folder.
     server.ok("umount -R /var/lib/evenkeel && chattr -i /var/lib/evenkeel && sed -i /evenkeel/d /etc/fstab");
-    let page = include_str!("../../../docs/user/encryption.md");
-    let recipe = page.split("```sh\n").nth(1).unwrap().split("```").next().unwrap();
+    let recipe = ev_tests::from_manual("encryption.md", "sh");
     let recipe =
         recipe.replace("/dev/sdb", "/dev/disk/by-id/virtio-STATE").replace("/dev/sdc", "/dev/disk/by-id/virtio-VMS");
     server.run(&recipe.replace("virtio-VMS", "mistyped")).expect_err("the second drive is not there");

@@ -4,6 +4,7 @@ mod database;
 mod devices;
 mod drill;
 mod hosts;
+mod iscsi;
 mod raising;
 mod slow_disks;
 mod takeovers;
