@@ -6,7 +6,13 @@
   import Scroll from "./Scroll.svelte";
 
   const { host }: { host: Host } = $props();
-  const SOURCES: Record<string, string> = { ups: "UPS", ipmi: "Management board", raid: "Software RAID", memory: "Memory", multipath: "Multipath" };
+  const SOURCES: Record<string, string> = {
+    ups: "UPS",
+    ipmi: "Management board",
+    raid: "Software RAID",
+    memory: "Memory",
+    multipath: "Multipath",
+  };
   let showsAll = $state(false);
   const all = $derived(Object.keys(HEALTH_MARKS).flatMap((health) => (host.sensors ?? []).filter((one) => one.health === health)));
   const chief = $derived(all.filter((one) => one.source !== "ipmi" || one.health !== "good"));

@@ -170,7 +170,8 @@ mod tests {
         for (name, number) in [("scale", 2), ("dongle", 1)] {
             plug(root, 1, number, "0001");
             let (all, guest) = (devices::all(root).unwrap(), [192, 0, 2, number].into());
-            crate::share(&Shares::below(root), &all, &name.parse().unwrap(), &all[0].port, guest).unwrap();
+            let share = crate::shares::Share { socket: all[0].socket.clone(), id: all[0].id.clone(), guest };
+            Shares::below(root).save(&name.parse().unwrap(), &share).unwrap();
         }
         fs::write(root.join("etc/evenkeel/usb/damaged.toml"), "").unwrap();
         assert_eq!([1, 2, 3].map(|guest| import(root, "Dongle", guest)), [Some(OK), Some(NO_DEVICE), None]);

@@ -85,6 +85,8 @@ fn install_by_hand(server: &mut BareServer<'_>) {
     server.sees("none yet");
     assert_eq!(hash(&other), before, "a drive that was not named has changed");
     server.take_picture("first-boot");
+    // A busy emulator needs more than the usual minute to open a session.
+    server.ok("sed -i 's/^LOGIN_TIMEOUT.*/LOGIN_TIMEOUT 900/' /etc/login.defs");
     server.answer("login:", "root");
     server.answer("Password:", PASSWORD);
     server.answer("Choose 1 or 2", "1");
