@@ -14,7 +14,7 @@ use ev_wire::identity::Role;
 /// Time between two trials. Each one writes a block.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The same on a quorum server, whose memory card wears out.
-const QUORUM_INTERVAL: Duration = Duration::from_secs(15);
+const QUORUM_INTERVAL: Duration = Duration::from_secs(30);
 /// A disk hangs if a trial takes this long. A disk that is only busy can need some seconds.
 const HANGS_AFTER: Duration = Duration::from_secs(10);
 /// With less free space, the disk counts as full.
