@@ -20,6 +20,7 @@
 </script>
 
 {#if shown.length}
+  <h3>Sensors</h3>
   <Scroll label="Sensors of {host.name}">
     <table>
       <thead><tr><th>Sensor</th><th>Health</th><th>Reading</th><th>Source</th></tr></thead>
@@ -39,3 +40,9 @@
 {#if chief.length < all.length}
   <p><button onclick={() => (showsAll = !showsAll)}>{showsAll ? "Hide" : "Show"} the good sensors of the management board</button></p>
 {/if}
+
+<style>
+  h3 {
+    margin: 16px 0 8px;
+  }
+</style>
