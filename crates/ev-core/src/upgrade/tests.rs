@@ -11,7 +11,9 @@ use crate::ids::{HostId, MemberId};
 use crate::maintenance::tests::World;
 use crate::maintenance::{OwnStep, own_step};
 use crate::pool::fixtures::{H1, H2, QUORUM, vm_id};
-use crate::pool::{Author, Command, Exit, MemoryTracking, Outcome, Stage, Stamped, UpgradeChange, UpgradeStep};
+use crate::pool::{
+    Alert, AlertKind, Author, Command, Exit, MemoryTracking, Outcome, Stage, Stamped, UpgradeChange, UpgradeStep,
+};
 
 const HOMES: [Option<HostId>; 4] = [Some(H1), Some(H1), Some(H1), Some(H2)];
 
@@ -169,6 +171,15 @@ fn each_host_reboots_once_if_it_needs_that_and_the_vms_return() {
         site.brings_kernel = brings_kernel;
         site.finish();
         assert_eq!(site.reboots, reboots);
+    }
+}
+
+#[test]
+fn no_upgrade_begins_while_a_host_is_on_battery() {
+    for low in [false, true] {
+        let (mut site, kind) = (Site::new(), AlertKind::OnBattery { host: H2, low });
+        site.world.state.must(Command::AlertRaise { key: kind.key(), alert: Alert::new(0, "h2", kind) });
+        assert_eq!(site.plan().obstacles, ["h2 runs on battery. Wait until its mains power is back"]);
     }
 }
 
