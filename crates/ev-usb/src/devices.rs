@@ -96,7 +96,7 @@ impl Device {
         self.attribute("usbip_status") == USED
     }
 
-    /// A small board can have its own network adapter and its system drive on USB.
+    /// A small board can have its own network adapter, its system drive and its UPS on USB.
     pub fn check_unused(&self) -> Result<()> {
         let own = |class: &str| {
             let all = entries(&self.root.join(class))?.into_iter();
@@ -104,6 +104,12 @@ impl Device {
         };
         let is_up = |adapter: PathBuf| attribute(&adapter, "operstate").as_deref() != Some("down");
         ensure!(!own("sys/class/net")?.any(is_up), "{} is a network adapter that this machine uses", self.title);
+        // A program that drives a device itself, as NUT does, gets this driver for its interface.
+        ensure!(
+            own("sys/bus/usb/drivers/usbfs")?.next().is_none(),
+            "a program of this machine uses {}, such as the driver of a UPS",
+            self.title
+        );
         for name in own("sys/block")?.filter_map(|drive| Some(drive.file_name()?.to_owned())) {
             let (drive, alone) =
                 (self.root.join("dev").join(name), (OFlags::EXCL | OFlags::NONBLOCK).bits().cast_signed());

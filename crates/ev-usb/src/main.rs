@@ -48,17 +48,18 @@ fn main() -> ExitCode {
     let Arguments { root, command } = Arguments::parse();
     let shares = Shares::below(&root);
     let outcome = match command {
-        Command::List => devices::all(&root).and_then(|all| list(&shares, &all)),
+        Command::List => devices::all(&root).and_then(|all| list(&root, &shares, &all)),
         Command::Share { name, port, to } => devices::all(&root)
             .and_then(|all| share(&shares, &all, &name, port.trim(), to.to_canonical()))
-            .and_then(|()| start_service(&root)),
+            // The service opens no port until a device is shared.
+            .and_then(|()| service(&root, "start")),
         Command::Unshare { name } => devices::all(&root).and_then(|all| unshare(&shares, &all, &name)),
         Command::Serve => server::run(&root),
     };
     outcome.inspect_err(|error| eprintln!("ev-usb: {error:#}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 
-fn list(shares: &Shares, all: &[Device]) -> Result<()> {
+fn list(root: &Path, shares: &Shares, all: &[Device]) -> Result<()> {
     let row = |[port, id, name, guest, state, title]: [&str; 6]| {
         println!("{port:<8} {id:<10} {name:<12} {guest:<16} {state:<11} {title}")
     };
@@ -82,6 +83,10 @@ fn list(shares: &Shares, all: &[Device]) -> Result<()> {
         row([port, &share.id, name.as_str(), &share.guest.to_string(), state, title]);
     }
     ensure!(damaged.is_empty(), "{}", damaged.join("\n"));
+    ensure!(
+        known.is_empty() || service(root, "is-active").is_ok(),
+        "no guest can attach a device, because the service is not running. Run: systemctl start evenkeel-usb"
+    );
     Ok(())
 }
 
@@ -109,10 +114,10 @@ fn share(shares: &Shares, all: &[Device], name: &Name, port: &str, guest: IpAddr
     Ok(())
 }
 
-/// The service opens no port until a device is shared.
-fn start_service(root: &Path) -> Result<()> {
+/// Runs a command of `systemctl`, if this machine has systemd.
+fn service(root: &Path, command: &str) -> Result<()> {
     if root.join("run/systemd/system").exists() {
-        ev_setup::interfaces::run("systemctl", &["start", "evenkeel-usb"])?;
+        ev_setup::interfaces::run("systemctl", &[command, "evenkeel-usb"])?;
     }
     Ok(())
 }

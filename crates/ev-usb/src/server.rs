@@ -164,6 +164,20 @@ mod tests {
     }
 
     #[test]
+    fn a_device_that_a_program_drives_is_not_taken_from_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = folder.path();
+        plug(root, 1, 2, "0001");
+        let device = devices::all(root).unwrap().remove(0);
+        device.check_unused().unwrap();
+        let [interface, driver] =
+            ["devices/1-2/1-2:1.0", "drivers/usbfs"].map(|one| root.join("sys/bus/usb").join(one));
+        [&interface, &driver].iter().for_each(|one| fs::create_dir_all(one).unwrap());
+        std::os::unix::fs::symlink(interface, driver.join("1-2:1.0")).unwrap();
+        assert!(device.check_unused().unwrap_err().to_string().contains("a program of this machine"));
+    }
+
+    #[test]
     fn a_guest_gets_only_its_own_model_in_its_own_socket() {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path();

@@ -79,11 +79,14 @@ impl Shares {
             entries => entries.with_context(|| format!("cannot read {}", self.0.display()))?,
         };
         for entry in entries {
-            let Some(name) = entry?.file_name().to_str().and_then(|file| file.strip_suffix(".toml")?.parse().ok())
-            else {
+            let file = entry?.path();
+            let Some(name) = file.file_name().and_then(|own| own.to_str()?.strip_suffix(".toml")?.parse().ok()) else {
                 continue;
             };
-            let file = self.file(&name);
+            if file != self.file(&name) {
+                damaged.push(format!("{} is not used. Rename it to {name}.toml, or remove it", file.display()));
+                continue;
+            }
             let text = fs::read_to_string(&file).map_err(|error| error.to_string());
             match text.and_then(|text| {
                 toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.message().to_owned())
@@ -112,5 +115,18 @@ impl Shares {
             }
             removed => removed.with_context(|| format!("cannot remove {}", file.display())),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_capitals_is_named_as_it_is() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::write(folder.path().join("Dongle.toml"), "").unwrap();
+        let said = Shares(folder.path().to_owned()).all().unwrap().1.concat();
+        assert!(said.contains("Dongle.toml is not used"), "{said}");
     }
 }

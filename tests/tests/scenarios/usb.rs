@@ -201,4 +201,6 @@ fn idle_devices_return_after_a_restart_of_either_machine_and_after_they_were_pul
     site.run(THIRD, "ev-usb unshare scale").unwrap();
     site.until(GUEST, "test ! -e /dev/ttyUSB?; grep 'not found' /run/usb-attach-scale");
     site.until(THIRD, "ls /dev/ttyUSB?");
+    let stopped = site.run(THIRD, "systemctl stop evenkeel-usb; ev-usb list").unwrap_err();
+    assert!(stopped.contains("systemctl start evenkeel-usb"), "{stopped}");
 }
