@@ -91,7 +91,11 @@ fn password(answers: &Answers) -> Result<Password> {
             let is_plain = hash.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"$./=".contains(&byte));
             let length = hash.rsplit('$').next().unwrap_or_default().len();
             let is_whole = (hash.starts_with("$6$") && length == 86) || (hash.starts_with("$y$") && length == 43);
-            ensure!(is_plain && is_whole, "root_password_hash is not what `openssl passwd -6` or `mkpasswd` prints");
+            let has_salt = hash.matches('$').count() >= 3;
+            ensure!(
+                is_plain && is_whole && has_salt,
+                "root_password_hash is not what `openssl passwd -6` or `mkpasswd` prints"
+            );
             Ok(Password::Hash(hash.to_owned()))
         }
         _ => bail!("give either root_password or root_password_hash"),

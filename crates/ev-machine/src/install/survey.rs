@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::Duration;
 
@@ -26,6 +27,10 @@ const ANSWER_FILE_BYTES_MAX: u64 = 64 << 10;
 const SETTLING: Duration = Duration::from_secs(8);
 /// A file system that takes longer to search has unknown content.
 const SEARCH_S: &str = "120";
+/// A hard disk reads this many scattered blocks in a few seconds.
+const SAMPLES: u64 = 256;
+/// Windows and boot loaders have smaller partitions without a file system.
+const STORAGE_BYTES_MIN: u64 = 256 << 20;
 const MOUNT_POINT: &str = "/run/evenkeel-look";
 /// Evenkeel keeps no files on these.
 const WITHOUT_REPLICAS: [&str; 7] = ["vfat", "exfat", "ntfs", "iso9660", "udf", "swap", "BitLocker"];
@@ -143,16 +148,43 @@ fn content(drive: &Device) -> Content {
     kinds.dedup();
     let least = match (kinds.is_empty(), bytes_of(drive)) {
         (_, Err(unreadable)) => unreadable,
-        (true, Ok(found)) if found.is_blank => Content::Blank,
+        (true, Ok(found)) if found.is_blank => between_blank_ends(drive),
         (true, Ok(found)) => Content::Data(found.kind.unwrap_or_else(|| "of no known kind".to_owned())),
         (false, Ok(_)) => Content::Data(kinds.join(", ")),
     };
-    searched.into_iter().chain(unnamed).fold(least, Content::max)
+    searched.into_iter().chain(unnamed).chain(drive.all().filter_map(without_head)).fold(least, Content::max)
+}
+
+/// Reads a block in each MiB of the drive's start, and as many blocks over the whole drive.
+fn between_blank_ends(drive: &Device) -> Content {
+    let look = || {
+        let (file, mut block, mib) = (File::open(&drive.name)?, [0; 4_096], drive.size >> 20);
+        for at in (0..SAMPLES).chain((0..SAMPLES).map(|index| mib * index / SAMPLES)).filter(|at| *at < mib) {
+            file.read_exact_at(&mut block, at << 20)?;
+            if block != [0; 4_096] {
+                return Ok(Content::Data("only the ends are erased".to_owned()));
+            }
+        }
+        Ok(Content::Blank)
+    };
+    look().unwrap_or_else(|error| unreadable(drive, &error))
+}
+
+/// Data of no known kind can be a file system whose first block is damaged.
+fn without_head(volume: &Device) -> Option<Content> {
+    let is_suspect = volume.fstype.is_none()
+        && volume.size >= STORAGE_BYTES_MIN
+        && bytes_of(volume).is_ok_and(|found| !found.is_blank && found.kind.is_none());
+    is_suspect.then(|| Content::Unknown(format!("{} has data of no known kind", volume.name)))
+}
+
+fn unreadable(volume: &Device, error: &std::io::Error) -> Content {
+    Content::Unknown(format!("{} can't be read: {error}", volume.name))
 }
 
 fn bytes_of(volume: &Device) -> Result<Found, Content> {
     let found = File::open(&volume.name).and_then(|file| ev_storage::look::at(&file));
-    found.map_err(|error| Content::Unknown(format!("{} can't be read: {error}", volume.name)))
+    found.map_err(|error| unreadable(volume, &error))
 }
 
 /// `lsblk` also names no file system if it could not read one, or if it has found two.
@@ -188,6 +220,27 @@ fn replicas(volume: &Device) -> Option<Content> {
 mod tests {
     use super::*;
     use crate::first_boot::UNFINISHED;
+
+    #[test]
+    fn a_drive_without_its_head_is_neither_empty_nor_free_of_replicas() {
+        let with_data_at = |offset: u64| {
+            let (file, size) = (tempfile::NamedTempFile::new().unwrap(), 8 << 30);
+            file.as_file().set_len(size).unwrap();
+            file.as_file().write_all_at(&vec![7; 2 << 20], offset).unwrap();
+            let volume = Device { name: file.path().display().to_string(), size, ..Device::default() };
+            let table = tempfile::NamedTempFile::new().unwrap();
+            let around = |name: &str| {
+                let children = vec![Device { partlabel: Some(name.to_owned()), ..volume.clone() }];
+                content(&Device { name: table.path().display().to_string(), children, ..Device::default() })
+            };
+            assert_eq!(around(UNFINISHED), Content::Unfinished);
+            [content(&volume), around("data")]
+        };
+        assert!(matches!(with_data_at(4_096), [Content::Unknown(_), Content::Unknown(_)]));
+        for offset in [20 << 20, 3 << 30] {
+            assert!(matches!(with_data_at(offset), [Content::Data(_), _]), "{offset}");
+        }
+    }
 
     #[test]
     fn a_volume_that_lsblk_could_not_identify_is_never_free_of_replicas() {
