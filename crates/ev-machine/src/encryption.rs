@@ -1,15 +1,13 @@
 //! Encrypted volumes: LUKS2, with one key in the machine's TPM and one recovery key (ADR 99).
 
-use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result};
 
 use crate::first_boot::LABEL;
 use crate::program::{run, with_input};
-use crate::terminal::{self, say};
 
 /// How the names of our volumes in `/etc/crypttab` begin.
 pub const PREFIX: &str = "evenkeel_";
@@ -34,7 +32,7 @@ pub fn new_recovery_key() -> Result<String> {
 }
 
 /// Our own keys work with any spaces and dashes. Any other text is a passphrase, and stays as it is.
-fn as_stored(typed: &str) -> String {
+pub fn as_stored(typed: &str) -> String {
     let digits: String =
         typed.chars().filter(|letter| !letter.is_whitespace() && !"-\u{feff}".contains(*letter)).collect();
     if digits.len() != GROUPS * GROUP_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -78,37 +76,51 @@ impl Volume {
         let format = ["cryptsetup", "luksFormat", "--batch-mode", "--type=luks2", "--key-file=-", &self.device];
         with_input(&[&format[..], &options].concat(), key)?;
         self.enrol(key)?;
+        self.open_by_tpm()
+    }
+
+    pub fn open_by_tpm(&self) -> Result<()> {
         run(&[SYSTEMD_CRYPTSETUP, "attach", &self.name, &self.device, "-", OPTIONS]).map(drop)
     }
 
     /// The key depends on no measurement of the boot, so no update of firmware or boot loader locks the volume.
-    fn enrol(&self, key: &str) -> Result<()> {
+    pub fn enrol(&self, key: &str) -> Result<()> {
         let options = ["--unlock-key-file=/dev/stdin", "--tpm2-device=auto", "--tpm2-pcrs="];
         with_input(&[&["systemd-cryptenroll"][..], &options, &[&self.device]].concat(), key).map(drop)
     }
 
-    /// Opens the volume, and lets this machine's TPM take the place of the earlier one.
-    fn recover(&self, key: &str) -> Result<()> {
-        with_input(&["cryptsetup", "open", "--allow-discards", "--key-file=-", &self.device, &self.name], key)
-            .with_context(|| format!("the key has not unlocked {}", self.name))?;
-        // In one command, systemd would find that the same policy is enrolled already, and do nothing.
-        let replace = || run(&["systemd-cryptenroll", "--wipe-slot=tpm2", &self.device]).and_then(|_| self.enrol(key));
-        let outcome = if has_tpm() { replace() } else { Err(anyhow::anyhow!("this machine has no TPM 2.0")) };
-        match outcome {
-            Ok(()) => say(&format!("{} is unlocked. This machine's TPM will unlock it from now on.", self.name)),
-            Err(error) => {
-                say(&format!("{} is unlocked, but needs the key again after each boot: {error:#}", self.name))
-            }
-        }
-        Ok(())
+    pub fn remove_tpm_key(&self) -> Result<()> {
+        run(&["systemd-cryptenroll", "--wipe-slot=tpm2", &self.device]).map(drop)
+    }
+
+    pub fn has_header(&self) -> bool {
+        run(&["cryptsetup", "isLuks", &self.device]).is_ok()
+    }
+
+    pub fn accepts_tpm(&self) -> bool {
+        run(&["cryptsetup", "open", "--test-passphrase", "--token-only", &self.device]).is_ok()
+    }
+
+    pub fn prove(&self, key: &str) -> Result<()> {
+        self.with_key(&["--test-passphrase"], key)
+    }
+
+    pub fn open_by_key(&self, key: &str) -> Result<()> {
+        self.with_key(&["--allow-discards", &self.name], key)
+    }
+
+    /// By default, `cryptsetup` tries the TPM first, and then accepts any key.
+    fn with_key(&self, more: &[&str], key: &str) -> Result<()> {
+        let open = ["cryptsetup", "open", "--disable-external-tokens", "--key-file=-", &self.device];
+        with_input(&[&open, more].concat(), key).map(drop)
     }
 }
 
 /// Our volumes on this machine.
 pub fn volumes() -> Result<Vec<Volume>> {
-    match fs::read_to_string("/etc/crypttab") {
+    match fs::read("/etc/crypttab") {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        text => Ok(parse(&text.context("cannot read /etc/crypttab")?)),
+        bytes => Ok(parse(&ev_image::decode_text(&bytes.context("cannot read /etc/crypttab")?))),
     }
 }
 
@@ -123,43 +135,6 @@ fn parse(crypttab: &str) -> Vec<Volume> {
         Some(Volume { name: name.to_owned(), device })
     };
     crypttab.lines().filter_map(volume).collect()
-}
-
-/// `ev-machine unlock`.
-pub fn unlock() -> Result<()> {
-    let all = volumes()?;
-    ensure!(!all.is_empty(), "/etc/crypttab has no volume whose name begins with {PREFIX}");
-    let (mut key, mut failures) = (None, String::new());
-    for volume in &all {
-        let done = match (volume.state(), &key) {
-            (State::Open, _) => Ok(()),
-            (State::Missing, _) => Err(anyhow::anyhow!("the drive of {} is missing: {}", volume.name, volume.device)),
-            (State::Locked, None) => volume.recover(key.insert(as_stored(&terminal::line("Recovery key: ")?))),
-            (State::Locked, Some(key)) => volume.recover(key),
-        };
-        if let Err(error) = done {
-            let _ = write!(failures, "\n  {error:#}");
-        }
-    }
-    // A host whose drive for VMs has failed can still vote, and serve VMs from the other host's replicas.
-    let started = start(&all);
-    if !failures.is_empty() {
-        bail!("not all drives are unlocked:{failures}");
-    }
-    started.map(|()| say("All drives are unlocked."))
-}
-
-/// Mounts the open volumes, and starts what has waited for them.
-fn start(all: &[Volume]) -> Result<()> {
-    for volume in all.iter().filter(|volume| volume.state() == State::Open) {
-        let folder = run(&["findmnt", "--fstab", "--noheadings", "--output=TARGET", "--source", &volume.opened()])
-            .with_context(|| format!("/etc/fstab has no line for {}", volume.opened()))?;
-        run(&["systemctl", "start", folder.trim()])?;
-    }
-    if Path::new("/etc/evenkeel/evd.toml").exists() && all.iter().any(|volume| volume.state() == State::Open) {
-        run(&["systemctl", "start", "evd"])?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

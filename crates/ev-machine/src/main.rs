@@ -6,6 +6,7 @@ mod install;
 mod program;
 mod screen;
 mod terminal;
+mod unlock;
 
 use std::process::ExitCode;
 
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
     let command = Arguments::parse().command;
     let done = match command {
         _ if !rustix::process::geteuid().is_root() => Err(anyhow::anyhow!("only root can run ev-machine")),
-        Command::Unlock => encryption::unlock(),
+        Command::Unlock => unlock::all(),
         Command::Screen { watch: true } => screen::watch(),
         Command::Screen { watch: false } => screen::show(),
         Command::Install => install::run(),

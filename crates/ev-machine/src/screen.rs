@@ -10,6 +10,7 @@ use anyhow::Result;
 use serde::Deserialize;
 
 use crate::encryption::{self, State, Volume};
+use crate::first_boot;
 use crate::program::run;
 use crate::terminal::plain;
 
@@ -47,6 +48,10 @@ fn text() -> String {
     let is_host = Path::new("/usr/sbin/evd").exists();
     let mut rows = vec![("Address", addresses())];
     rows.extend(if is_host { of_host() } else { of_quorum_server() });
+    if first_boot::is_due() {
+        rows.push(("System", "its installation is not finished".to_owned()));
+        rows.push(("", "Connect all drives, and run as root: ev-machine first-boot && reboot".to_owned()));
+    }
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let rows: String = rows.iter().map(|(title, text)| format!("  {title:9} {text}\n")).collect();
     plain(&format!("Evenkeel {} {}\n\n{rows}", if is_host { "host" } else { "quorum server" }, name.trim()))
