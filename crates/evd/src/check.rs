@@ -65,7 +65,10 @@ pub async fn machine(config: &Config) -> Vec<Finding> {
     let linux =
         linux(read("/proc/sys/kernel/osrelease").trim(), &read("/proc/version_signature"), &read("/etc/os-release"));
     let is_new = linux.result == CheckResult::Ok;
-    let mut findings = match encryption::look(&config.state_dir) {
+    // A TPM can take seconds.
+    let state = config.state_dir.clone();
+    let drives = tokio::task::spawn_blocking(move || encryption::look(&state)).await;
+    let mut findings = match drives.expect("the check does not panic") {
         Ok(encryption) => vec![linux, encryption],
         Err(not_mounted) => return vec![linux, not_mounted],
     };
@@ -306,6 +309,15 @@ fn clock() -> Finding {
         Ok(b"yes\n") => finding("clock", CheckResult::Ok, "the clock is synchronised", None),
         _ => {
             let text = "the clock is not synchronised, or no time service has said so yet. Certificates and sign-ins need the right time";
+            if Path::new("/usr/sbin/chronyd").exists() {
+                let text = format!("{text}. If chrony reaches no server, name one in /etc/chrony/chrony.conf");
+                return finding(
+                    "clock",
+                    CheckResult::Warning,
+                    text,
+                    Some("systemctl restart chrony && chronyc sources"),
+                );
+            }
             finding("clock", CheckResult::Warning, text, Some("apt install chrony"))
         }
     }

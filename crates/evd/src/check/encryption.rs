@@ -11,6 +11,10 @@ use super::finding;
 const CHECK: &str = "encryption";
 /// The installer leaves the recovery key in this file of the state folder.
 const KEY_FILE: &str = "recovery-key";
+/// systemd starts no daemon while this file exists.
+const FIRST_BOOT: &str = "/etc/evenkeel/first-boot";
+/// A TPM that takes longer counts as one that refuses.
+const TPM_ANSWER_S: &str = "60";
 /// `ev-machine unlock` opens the volumes whose names begin like this.
 const OWN_VOLUMES: &str = "/dev/mapper/evenkeel_";
 
@@ -48,7 +52,7 @@ fn mounts(table: &str) -> Option<Vec<Mount>> {
     listed("findmnt", &[table, "--json", "--list", "--nofsroot", "--output=TARGET,SOURCE,OPTIONS"])
 }
 
-/// `Err`: a drive is not mounted, so other checks would look at an empty folder.
+/// `Err`: a drive is not ready, so other checks could look at an empty folder.
 pub fn look(state: &Path) -> Result<Finding, Finding> {
     let folders = [state.to_owned(), state.join("vms")];
     let folders = folders.map(|folder| folder.canonicalize().unwrap_or(folder));
@@ -57,6 +61,16 @@ pub fn look(state: &Path) -> Result<Finding, Finding> {
         mounted.as_ref().zip(mounts("--fstab")).and_then(|(now, fstab)| absent(&folders[1], &fstab, now))
     {
         return Err(absent);
+    }
+    if Path::new(FIRST_BOOT).exists() {
+        let text = "the installation is not finished, so evd can't start";
+        return Err(finding(CHECK, CheckResult::Failed, text, Some("ev-machine first-boot")));
+    }
+    if let Some(mount) = mounted.iter().flatten().find(|mount| needs_key(mount)) {
+        let (target, file) = (mount.target.display(), state.join(KEY_FILE));
+        let place = if file.exists() { format!(" from {} now", file.display()) } else { String::new() };
+        let text = format!("the TPM will not unlock {target} at the next boot. Get the recovery key{place}");
+        return Ok(finding(CHECK, CheckResult::Warning, text, Some("ev-machine unlock")));
     }
     let is_encrypted = |folder: &PathBuf| {
         let around = mounted.iter().flatten().filter(|mount| folder.starts_with(&mount.target));
@@ -67,6 +81,17 @@ pub fn look(state: &Path) -> Result<Finding, Finding> {
     Ok(describe(state, folders.each_ref().map(is_encrypted), state.join(KEY_FILE).exists()))
 }
 
+/// Whether this is one of our volumes, and the TPM does not give its key now.
+fn needs_key(mount: &Mount) -> bool {
+    let refuses = || {
+        let volume = mount.source.as_deref().filter(|source| source.starts_with(OWN_VOLUMES))?;
+        let status = run("cryptsetup", &["status", volume]).ok()?;
+        let drive = status.lines().find_map(|line| line.trim().strip_prefix("device:"))?.trim();
+        run("timeout", &[TPM_ANSWER_S, "cryptsetup", "open", "--test-passphrase", "--token-only", drive]).err()
+    };
+    refuses().is_some()
+}
+
 /// The outermost drive at or above `folder` that a boot should have mounted.
 fn absent(folder: &Path, fstab: &[Mount], mounted: &[Mount]) -> Option<Finding> {
     let is_due = |mount: &&Mount| {
@@ -75,9 +100,11 @@ fn absent(folder: &Path, fstab: &[Mount], mounted: &[Mount]) -> Option<Finding> 
     };
     let mount = fstab.iter().filter(is_due).min_by_key(|mount| mount.target.as_os_str().len())?;
     let (target, source) = (mount.target.display(), mount.source.as_deref().unwrap_or_default());
-    let (why, repair) = if source.starts_with(OWN_VOLUMES) {
+    let (why, repair) = if source.starts_with(OWN_VOLUMES) && Path::new(source).exists() {
+        ("Its drive is unlocked, but its file system may be damaged", "ev-machine unlock".to_owned())
+    } else if source.starts_with(OWN_VOLUMES) {
         (
-            "The TPM has not unlocked its drive, or the drive was missing at the boot. Get the recovery key",
+            "The TPM has not unlocked its drive, or the drive is damaged or was missing at the boot. You may need the recovery key",
             "ev-machine unlock".to_owned(),
         )
     } else {
