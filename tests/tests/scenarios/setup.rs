@@ -61,7 +61,7 @@ fn typed(machine: &Machine, command: &str) -> String {
     said
 }
 
-fn on_terminal(machine: &Machine, command: &str, secret: &str) -> String {
+pub fn on_terminal(machine: &Machine, command: &str, secret: &str) -> String {
     let limit = ev_pace::deadline(LIMIT).as_secs();
     let said = machine.run(&format!("command='{command}' secret='{secret}' limit={limit}{PERSON}"));
     let said = said.unwrap_or_else(|failure| panic!("{failure}")).replace('\r', "");

@@ -63,12 +63,13 @@ pub async fn run(global: &Global, options: &SetupArgs) -> Result<(), Failure> {
     } else {
         setup.become_member(&existing).await?;
     }
+    // A person may end the wait for the second host with Ctrl+C.
+    setup.offer_ups().await?;
     setup.expect_second_host().await?;
     // A host that has just joined has chosen its links already.
     if !setup.summary.has_joined {
         setup.add_private_links().await?;
     }
-    setup.offer_ups().await?;
     setup.summary.complete(&setup.client).await?;
     output::show(global.output, &setup.summary, Summary::text)
 }
