@@ -21,7 +21,7 @@ use crate::wait::eventually;
 /// Longest boot, command or step of an installation.
 const LIMIT: Duration = Duration::from_secs(1_800);
 /// Each look at the screen takes time from the emulated processor.
-const LOOK_PAUSE: Duration = Duration::from_millis(400);
+const LOOK_PAUSE: Duration = Duration::from_millis(1_500);
 const SHELL: [(&str, &str); 2] = [
     ("unit-dropin.sysinit.target", "[Unit]\nWants=test-shell.service\n"),
     (
@@ -137,10 +137,10 @@ impl<'a> BareServer<'a> {
     }
 
     /// With a processor of Intel, Linux would flush its page tables at each system call, which is slow under emulation.
-    /// The only processor can't run guests under KVM (ADR 57).
+    /// The only processor can't run guests under KVM (ADR 57). A Linux with slowed clocks would feed the chipset's watchdog too late.
     fn qemu(&self) -> Command {
         let mut words = String::from(
-            "-nodefaults -no-reboot -display none -machine q35,smm=on -accel tcg -cpu qemu64,svm=off -m 2048 \
+            "-nodefaults -no-reboot -action watchdog=none -display none -machine q35,smm=on -accel tcg -cpu qemu64,svm=off -m 2048 \
              -global driver=cfi.pflash01,property=secure,value=on -device VGA -device virtio-rng-pci -device qemu-xhci \
              -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.secboot.fd \
              -drive if=pflash,format=raw,file=variables -serial file:firmware.log -serial unix:shell -monitor unix:monitor,server=on,wait=off",
@@ -201,7 +201,7 @@ impl<'a> BareServer<'a> {
     pub fn restart(&mut self) {
         let mut last = String::new();
         eventually("a restart", LIMIT, || {
-            std::thread::sleep(LOOK_PAUSE * 5);
+            std::thread::sleep(LOOK_PAUSE * 4);
             let Some(screen) = self.screen() else { return Ok(()) };
             assert!(!screen.contains("has failed") && !screen.contains("can't be used"), "{screen}");
             last = screen;

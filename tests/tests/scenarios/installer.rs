@@ -12,6 +12,7 @@ const LIMIT: Duration = Duration::from_secs(1_800);
 const PASSWORD: &str = "velvet anchor mosaic tundra";
 const DRIVE_MIB: u64 = 32 << 10;
 const GUEST: &str = "192.0.2.30";
+const LOCK: &str = "umount /var/lib/evenkeel/vms && udevadm settle && cryptsetup close evenkeel_vms";
 
 fn answers(number: u8, more: &str) -> String {
     format!("address = '192.0.2.{number}/24'\nroot_password = '{PASSWORD}'\nsystem_drive = 'SYSTEM'\n{more}\n")
@@ -102,6 +103,26 @@ fn install_unattended(server: &mut BareServer<'_>) {
     server.sees("none yet");
 }
 
+/// Emulation alone makes leases run out. So the new system is told a time stamp counter of 20 GHz, which slows its clocks (ADR 57).
+fn install_with_slow_clock(server: &mut BareServer<'_>) {
+    server.switch_on();
+    server.sees("copying the system");
+    server.ok(
+        "mkdir -p /mnt/new/etc/default/grub.d && cd /mnt/new/etc/default/grub.d &&
+        echo 'GRUB_CMDLINE_LINUX=\"no_timer_check nohpet tsc=reliable clocksource=tsc tsc_early_khz=20000000\"' >slow.cfg",
+    );
+    server.restart();
+    server.sees("none yet");
+}
+
+/// Slow clocks differ if their machines have booted at different times.
+fn set_clocks(servers: [&mut BareServer<'_>; 3]) {
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    for server in servers {
+        server.ok(&format!("date --set @{now}"));
+    }
+}
+
 fn ask_guest(lab: &TestLab, command: &str) -> String {
     eventually("an answer of the guest", LIMIT, || {
         in_client(lab, || TinyGuest::connect_patiently(GUEST)?.call(command))
@@ -123,7 +144,7 @@ fn form_pool(first: &mut BareServer<'_>, second: &mut BareServer<'_>, third: &mu
     let said = first.ok(&format!("ev setup --yes --pool-name office --quorum {invitation}"));
     let token = said.split_whitespace().find(|word| word.starts_with("EKT1-")).expect("a token");
     // Three emulated machines share this machine's processors.
-    first.ok("ev pool-set --detection 8000 --lease 18000 --storage-timeout 20000");
+    first.ok("ev pool-set --detection 2500 --lease 7000 --storage-timeout 10000");
     second.ok(&format!("EV_TOKEN={token} ev setup --yes --join"));
     let advice = said.lines().find_map(|line| line.split_once("Run: ev network-add")).expect("advice for the bridge").1;
     first.ok(&format!("ev network-add {advice}"));
@@ -138,12 +159,12 @@ fn three_empty_machines_form_a_pool_that_protects_a_vm_through_a_power_cut() {
     third.give_answers(&answers(13, "role = 'quorum'\nname = 'third'\nadapter = '52-54-00-00-00-0D'"));
     third.adapters = 2;
     std::thread::scope(|scope| {
-        scope.spawn(|| install_unattended(&mut second));
-        scope.spawn(|| install_unattended(&mut third));
-        install_unattended(&mut first);
+        scope.spawn(|| install_with_slow_clock(&mut second));
+        scope.spawn(|| install_with_slow_clock(&mut third));
+        install_with_slow_clock(&mut first);
     });
     let identity = "set -e; mokutil --sb-state | grep -q enabled; cat /etc/machine-id /etc/hostname /var/lib/evenkeel/recovery-key
-        cut -d' ' -f2 /etc/ssh/ssh_host_*.pub; cut -d: -f2 /etc/shadow | head -1; findmnt -no UUID /; md5sum </var/lib/systemd/random-seed";
+        cut -d' ' -f2 /etc/ssh/ssh_host_*.pub; grep ^root: /etc/shadow | cut -d: -f2; findmnt -no UUID /; md5sum </var/lib/systemd/random-seed";
     let [one, other] = [&mut first, &mut second].map(|host| host.ok(identity));
     assert!(one.lines().count() >= 9 && one.lines().all(|line| !other.contains(line)), "{one}\n{other}");
     assert_says(
@@ -151,6 +172,7 @@ fn three_empty_machines_form_a_pool_that_protects_a_vm_through_a_power_cut() {
         &["reflink=1", "running"],
     );
 
+    set_clocks([&mut first, &mut second, &mut third]);
     form_pool(&mut first, &mut second, &mut third);
     first.receive("192.0.2.11", PASSWORD, &[&guests("tiny/vmlinuz"), &guests("tiny/initrd")]);
     first.ok(&format!(
@@ -175,6 +197,7 @@ fn three_empty_machines_form_a_pool_that_protects_a_vm_through_a_power_cut() {
     assert_eq!(ask_guest(&lab, "read 1"), "record 1 4711");
     first.medium = None;
     first.switch_on();
+    set_clocks([&mut first, &mut second, &mut third]);
     assert_eq!(wait_until_protected(&mut second).active.as_deref(), Some("host-12"));
     for host in [&mut first, &mut second] {
         host.ok(&format!("grep -rqF {marker} /var/lib/evenkeel/vms && echo found-by-the-search >/etc/motd && sync"));
@@ -191,10 +214,19 @@ fn after_a_power_cut_at_each_step_the_next_attempt_succeeds() {
     for step in 1..=6 {
         server.switch_on();
         let screen = server.sees(&format!("Step {step} of 6"));
+        assert!(!screen.contains(&format!("Step {}", step + 1)), "the power fails too late: {screen}");
         assert!(step <= 2 || screen.contains("an unfinished installation"), "{screen}");
         server.cut_power();
     }
     install_unattended(&mut server);
+    // A drive that was missing at the first boot leaves this state.
+    server.ok(LOCK);
+    server.ok(
+        "lsblk -rno PARTUUID,PARTLABEL /dev/nvme0n1 | sed -n 's|^[0-9a-f]|/dev/disk/by-partuuid/&|p' >/etc/evenkeel/first-boot",
+    );
+    server.sees("installation is not finished");
+    server.take_picture("unfinished");
+    server.ok("ev-machine unlock && test ! -e /etc/evenkeel/first-boot && mountpoint /var/lib/evenkeel/vms");
     assert_says(&server.ok("ev-machine unlock; lsblk -no PARTLABEL /dev/nvme0n1"), &["All drives", "evenkeel-vms"]);
 }
 
@@ -252,7 +284,8 @@ fn after_six_questions_another_tpm_needs_the_recovery_key_once_and_a_new_kernel_
     server.sees("Pool office Survives");
 
     let old = server.ok("uname -r");
-    server.ok("apt-get install --yes /var/tmp/linux-*.deb && sync");
+    // evd would take most of the emulated processor.
+    server.ok("systemctl stop evd && apt-get install --yes /var/tmp/linux-*.deb && sync");
     server.cut_power();
     server.switch_on();
     assert_ne!(server.ok("uname -r"), old);
@@ -276,6 +309,12 @@ fn the_manuals_recipe_encrypts_the_drives_of_a_host_that_was_installed_without()
         recipe.replace("/dev/sdb", "/dev/disk/by-id/virtio-STATE").replace("/dev/sdc", "/dev/disk/by-id/virtio-VMS");
     server.run(&recipe.replace("virtio-VMS", "mistyped")).expect_err("the second drive is not there");
     server.ok(&recipe);
+    let key = server.ok("cat /var/lib/evenkeel/recovery-key");
+    // The manual's steps for a broken drive.
+    server.ok(&format!("{LOCK}; sed -i /evenkeel_vms/d /etc/fstab /etc/crypttab"));
+    let with_key = |key: &str| format!("echo {key} >/var/lib/evenkeel/recovery-key\n{recipe}");
+    assert_says(&server.run(&with_key("123")).unwrap_err(), &["No key available"]);
+    server.ok(&with_key(&key));
     server.ok(
         "set -e; for drive in /dev/disk/by-id/virtio-*; do
             tr -d '\\n' </var/lib/evenkeel/recovery-key | cryptsetup open --test-passphrase --disable-external-tokens --key-file - $drive
@@ -285,5 +324,26 @@ fn the_manuals_recipe_encrypts_the_drives_of_a_host_that_was_installed_without()
     server.switch_on();
     server.sees("none yet");
     let encrypted = "the default storage is encrypted, and the pool's state is encrypted";
-    assert_says(&server.ok("ev setup --yes"), &[encrypted, "recovery-key"]);
+    assert_says(&server.ok("ev setup --yes"), &[encrypted, "recovery-key", "chronyc sources"]);
+    unlock_after_mishaps(&mut server, &key);
+}
+
+fn unlock_after_mishaps(server: &mut BareServer<'_>, key: &str) {
+    let warns = |server: &mut BareServer<'_>| server.ok("ev check; true").contains("will not unlock");
+    server.ok(&format!("systemctl stop evd; {LOCK}; printf '# caf\\351\\n' >>/etc/crypttab"));
+    assert_says(&server.ok("echo 123 | ev-machine unlock"), &["All drives"]);
+    assert!(!warns(server), "a wrong key has removed that of the TPM");
+
+    // An unlock that is cut off can leave this state.
+    server.ok("systemd-cryptenroll --wipe-slot=tpm2 /dev/disk/by-id/virtio-VMS");
+    assert!(warns(server));
+    assert_says(&server.run("echo 123 | ev-machine unlock").unwrap_err(), &["this key is wrong"]);
+    assert_says(&server.ok(&format!("echo {key} | ev-machine unlock")), &["from now on"]);
+    assert!(!warns(server));
+
+    server.ok("systemctl stop evd; rm /etc/evenkeel/evd.toml; umount /var/lib/evenkeel/vms; echo junk >/dev/mapper/evenkeel_vms");
+    let said = server.run("ev-machine unlock").unwrap_err();
+    server.ok(&format!("{} && ev-machine unlock", said.split_once("Run: ").expect(&said).1));
+    let said = server.run("sed -i /evenkeel_vms/d /etc/crypttab; ev-machine unlock").unwrap_err();
+    assert_says(&said, &["add this to /etc/crypttab"]);
 }
