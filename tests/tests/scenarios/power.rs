@@ -10,6 +10,7 @@ use ev_tests::{
 };
 
 use crate::packages::{install_pool, start_vm};
+use crate::setup::on_terminal;
 
 const LIMIT: Duration = Duration::from_secs(400);
 /// The driver reads its file again after each pause. A boot empties `/run`, so the mains are then back.
@@ -101,15 +102,39 @@ fn one_ups_flickers_and_then_runs_empty_and_no_guest_restarts() {
 #[test]
 fn both_ups_run_empty_and_the_guest_shuts_down_and_returns_with_every_row() {
     let lab = TestLab::bare(3);
-    let (mut hosts, _third) = pool_with_ups(&lab);
+    let (hosts, _third) = pool_with_ups(&lab);
+    lose_all_power(&lab, hosts, 2);
+}
+
+#[test]
+fn with_the_manuals_lines_one_ups_shuts_down_both_hosts_and_their_guest() {
+    let lab = TestLab::bare(3);
+    let (hosts, _third) = install_pool(&lab, Machine::install);
+    hosts[0].ok(&format!("{UPS}; ev setup --yes --ups rack"));
+    let page = include_str!("../../../docs/user/power.md").replace("usb@192.0.2.11", "rack@10.10.0.11");
+    for (host, name) in hosts.iter().zip(["| alpha |", "| beta |"]) {
+        // The dummy driver has no delays.
+        for row in page.lines().filter(|row| row.starts_with(name) && !row.contains("offdelay")) {
+            let words: Vec<&str> = row.split('`').skip(1).step_by(2).collect();
+            host.ok(&format!("echo '{}' >>/etc/nut/{}", words[1..].join("\n"), words[0]));
+        }
+    }
+    hosts[0].ok("systemctl restart nut-server");
+    hosts[1].ok("ev setup --yes --ups existing");
+    all_have_mains(&hosts[0]);
+    lose_all_power(&lab, hosts, 1);
+}
+
+/// The first `cables` hosts have the data cable of a UPS.
+fn lose_all_power(lab: &TestLab, mut hosts: [Machine; 2], cables: usize) {
     start_vm(&hosts[0], "db01", 2, &DebianGuest::find().import_arguments("db01"));
-    let load = Load::start(&lab, 0, Postgres::connect);
+    let load = Load::start(lab, 0, Postgres::connect);
     load.wait_for_more(50, LIMIT);
     all_run_on(&hosts[0], "h1");
     // The database answers before the boot is complete. The agent starts last.
     wait(&hosts[0], "vm-list", |vm: &VmView| vm.inside.system.is_some());
     let vm: VmView = serde_json::from_str(&hosts[0].ok("ev vm-show db01 --output json")).unwrap();
-    hosts.iter().for_each(|host| report(host, "OB LB"));
+    hosts[..cables].iter().for_each(|host| report(host, "OB LB"));
     let told = Instant::now();
     hosts.iter_mut().for_each(switches_off);
     println!("both hosts were off after {:?}", told.elapsed());
@@ -117,11 +142,11 @@ fn both_ups_run_empty_and_the_guest_shuts_down_and_returns_with_every_row() {
         let replica = lab.plan().state_dir(lab.plan().node(name).unwrap()).join(format!("vms/{}/disk-0.raw", vm.uuid));
         assert!(ev_tests::was_at_rest(&replica), "the replica on {name} has a file system that was not shut down");
     }
-    hosts.iter_mut().for_each(|host| host.switch_on(&lab));
+    hosts.iter_mut().for_each(|host| host.switch_on(lab));
     load.wait_for_more(50, LIMIT);
     let written = load.stop().acknowledged;
     assert!(
-        in_client(&lab, || eventually("the database", LIMIT, || Postgres::connect_patiently()?.missing(written)))
+        in_client(lab, || eventually("the database", LIMIT, || Postgres::connect_patiently()?.missing(written)))
             .is_empty()
     );
 }
@@ -139,7 +164,10 @@ fn setup_on_debian_13_names_a_ups_and_arms_it_only_when_it_reports_mains() {
     let refusal = host.run("ev setup --yes --ups rack").unwrap_err();
     assert!(refusal.contains("reports no mains power: OB LB"), "{refusal}");
     report(&host, "OL");
-    host.ok("ev setup --yes --ups Rack@localhost");
+    let unplugged = host.run("ev setup --yes --ups usb").unwrap_err();
+    assert!(unplugged.contains("check its cables"), "{unplugged}");
+    let said = on_terminal(&host, "! ev setup --wait 1", "");
+    assert!(said.split_once("Waiting for the second host").unwrap().0.contains("Found the UPS rack"));
     all_have_mains(&host);
     let files = host.ok("cat /etc/nut/*");
     host.ok("mv /etc/nut/upsmon.conf /tmp");
@@ -149,7 +177,7 @@ fn setup_on_debian_13_names_a_ups_and_arms_it_only_when_it_reports_mains() {
     eventually("an alert", LIMIT, || host.run("sleep 1; ev alert-list | grep 'start evenkeel-power-off'"));
     report(&host, "OL");
     eventually("an alert", LIMIT, || host.run("sleep 1; ev alert-list | grep 'ev setup --ups existing'"));
-    host.ok("ev setup --yes --ups existing && ev setup --yes --ups rack");
+    host.ok("ev setup --yes --ups existing && ev setup --yes --ups Rack@localhost");
     assert!(host.ok("cat /etc/nut/*") == files);
     all_have_mains(&host);
     report(&host, "OB LB");
