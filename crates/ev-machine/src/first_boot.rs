@@ -32,6 +32,9 @@ fn names<'a>(list: &'a str, used: &str) -> Option<Vec<(&'a str, &'a str)>> {
 }
 
 pub fn run() -> Result<()> {
+    if !fs::exists(LIST)? {
+        return Ok(());
+    }
     let read = |path: &str| {
         fs::read(path).map(|bytes| ev_image::decode_text(&bytes)).with_context(|| format!("cannot read {path}"))
     };
