@@ -329,7 +329,7 @@ fn the_manuals_recipe_encrypts_the_drives_of_a_host_that_was_installed_without()
 }
 
 fn unlock_after_mishaps(server: &mut BareServer<'_>, key: &str) {
-    let warns = |server: &mut BareServer<'_>| server.ok("ev check; true").contains("will not unlock");
+    let warns = |server: &mut BareServer<'_>| server.ok("ev check; true").contains("may not unlock");
     server.ok(&format!("systemctl stop evd; {LOCK}; printf '# caf\\351\\n' >>/etc/crypttab"));
     assert_says(&server.ok("echo 123 | ev-machine unlock"), &["All drives"]);
     assert!(!warns(server), "a wrong key has removed that of the TPM");

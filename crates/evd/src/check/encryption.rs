@@ -69,7 +69,7 @@ pub fn look(state: &Path) -> Result<Finding, Finding> {
     if let Some(mount) = mounted.iter().flatten().find(|mount| needs_key(mount)) {
         let (target, file) = (mount.target.display(), state.join(KEY_FILE));
         let place = if file.exists() { format!(" from {} now", file.display()) } else { String::new() };
-        let text = format!("the TPM will not unlock {target} at the next boot. Get the recovery key{place}");
+        let text = format!("the TPM may not unlock {target} at the next boot. Get the recovery key{place}");
         return Ok(finding(CHECK, CheckResult::Warning, text, Some("ev-machine unlock")));
     }
     let is_encrypted = |folder: &PathBuf| {
@@ -81,15 +81,14 @@ pub fn look(state: &Path) -> Result<Finding, Finding> {
     Ok(describe(state, folders.each_ref().map(is_encrypted), state.join(KEY_FILE).exists()))
 }
 
-/// Whether this is one of our volumes, and the TPM does not give its key now.
+/// Whether this is one of our volumes, and the TPM was not seen to give its key.
 fn needs_key(mount: &Mount) -> bool {
-    let refuses = || {
-        let volume = mount.source.as_deref().filter(|source| source.starts_with(OWN_VOLUMES))?;
+    let trial = |volume: &str| {
         let status = run("cryptsetup", &["status", volume]).ok()?;
         let drive = status.lines().find_map(|line| line.trim().strip_prefix("device:"))?.trim();
-        run("timeout", &[TPM_ANSWER_S, "cryptsetup", "open", "--test-passphrase", "--token-only", drive]).err()
+        run("timeout", &[TPM_ANSWER_S, "cryptsetup", "open", "--test-passphrase", "--token-only", drive]).ok()
     };
-    refuses().is_some()
+    mount.source.as_deref().is_some_and(|source| source.starts_with(OWN_VOLUMES) && trial(source).is_none())
 }
 
 /// The outermost drive at or above `folder` that a boot should have mounted.
