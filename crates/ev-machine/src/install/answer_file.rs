@@ -157,6 +157,7 @@ mod tests {
             ("root_password = '", "root_password = 918273645 #", "single quotes"),
             ("root_password = '", "root_password = \"918273645\\nroot:x\" #", "control characters"),
             ("root_password = '", "root_password_hash = '$6$918273645", "openssl passwd"),
+            ("root_password = '", &format!("root_password_hash = '$6${}' #", "x".repeat(86)), "openssl passwd"),
         ] {
             let said = refusal(&example().replace(right, wrong), &blank);
             assert!(said.contains(words) && !said.contains("918273645"), "{wrong}: {said}");
