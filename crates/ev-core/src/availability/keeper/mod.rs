@@ -12,6 +12,7 @@
 //! - *Absent → Starting*: the record names this host active, `power: On { since }`, and no guest was started here under
 //!   `since` before; a master was heard since this process began; and the lease is valid (level 0 needs none). A guest that
 //!   goes on from memory doesn't wait for the lease: its gate is closed until there is one.
+//!   A guest that boots also waits for the settings of that start.
 //! - *Running → Paused → Running*: the lease ran out, and came back under the same `since`.
 //! - *→ Ending*: the record no longer names this host, or names a later `since`; or the user wishes it off by force; or pool masters
 //!   have answered without a lease for the grace time. A guest that no pool master answers stays paused: nothing of it gets out, and
@@ -99,6 +100,8 @@ pub struct Keeper {
     host: HostId,
     grace: Duration,
     vm: Vm,
+    /// The record with which the VM's settings came. A record can come alone, but each start can change the hardware.
+    settings_at: Generation,
     gone: bool,
     /// Whether a master answered since this process began.
     heard_master: bool,
@@ -145,6 +148,7 @@ impl Keeper {
         Self {
             host,
             grace,
+            settings_at: vm.authority.generation,
             vm,
             gone: false,
             heard_master: false,
@@ -260,7 +264,11 @@ impl Keeper {
     fn note(&mut self, now: Instant, event: Event) {
         match event {
             Event::Vm(vm) => self.adopt(*vm),
-            Event::Record(record) => self.adopt_record(record),
+            Event::Record(record) => {
+                // This process can read no newer settings, so it must not wait for them.
+                self.settings_at = self.settings_at.max(record.generation);
+                self.adopt_record(record);
+            }
             Event::VmGone => {
                 self.gone = true;
                 self.heard_master = true;
@@ -342,6 +350,7 @@ impl Keeper {
             if vm.authority.generation > self.vm.authority.generation {
                 self.forget_passing_wishes();
             }
+            self.settings_at = vm.authority.generation;
             self.vm = vm;
         }
     }

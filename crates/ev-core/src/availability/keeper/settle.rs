@@ -68,7 +68,9 @@ impl Keeper {
         } else if self.heard_master {
             match self.vm.authority.origin {
                 Origin::Memory => out.push(Action::Continue { since }),
-                Origin::Boot if self.lease_is_valid(now) => out.push(Action::Start { since }),
+                Origin::Boot if self.lease_is_valid(now) && self.settings_at >= since => {
+                    out.push(Action::Start { since })
+                }
                 Origin::Boot => return,
             }
             self.started = since;

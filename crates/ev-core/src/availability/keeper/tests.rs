@@ -97,6 +97,32 @@ fn starts_only_with_a_lease_and_once() {
     assert_eq!(bench.keeper.guest_state(), GuestState::Starting { since });
 }
 
+/// The guest has ended, and the pool has ordered another start. The keeper still has its lease, and has not heard of that start.
+fn between_two_boots() -> Bench {
+    let mut bench = Bench::running();
+    bench.at(200, Event::Ended { cause: EndCause::Forced, clean: true });
+    bench.state.start(1, H1, true);
+    bench
+}
+
+#[test]
+fn a_start_that_comes_with_a_refusal_waits_for_the_hardware_of_that_start() {
+    let mut bench = between_two_boots();
+    let (older, record) = (Box::new(bench.keeper.vm().clone()), Some(bench.state.record(1).clone()));
+    assert_eq!(guests(bench.at(300, Event::ProposalAnswered { record })), []);
+    assert_eq!(guests(bench.at(301, Event::Record(older.authority.clone()))), []);
+    assert_eq!(guests(bench.at(302, Event::Vm(older))), [], "this is the hardware of the last start");
+    assert_eq!(guests(bench.tell(303)), [Action::Start { since: bench.since() }]);
+}
+
+#[test]
+fn a_keeper_that_cannot_read_the_settings_starts_the_guest_with_the_known_ones() {
+    let mut bench = between_two_boots();
+    let record = bench.state.record(1).clone();
+    bench.at(300, Event::ProposalAnswered { record: Some(record.clone()) });
+    assert_eq!(guests(bench.at(301, Event::Record(record))), [Action::Start { since: bench.since() }]);
+}
+
 #[test]
 fn level_0_needs_a_master_heard_and_no_lease() {
     let mut state = pool();
