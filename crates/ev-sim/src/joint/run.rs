@@ -195,9 +195,9 @@ impl World {
     }
 
     fn faults(&mut self, faulty: u64) {
-        // A request in this moment can cost a copy: an AM that learns of its record before its settings ends the session.
-        let waits = self.is_faultless && self.vm().authority.closing;
-        if self.state.features >= FeatureLevel::FLOOR && !waits && self.rng.per_mille(6) {
+        // A session closes within moments, so a request would seldom meet it.
+        let requests = if self.is_faultless && self.vm().authority.closing { 80 } else { 6 };
+        if self.state.features >= FeatureLevel::FLOOR && self.rng.per_mille(requests) {
             if self.rng.per_mille(750) { self.toggle_move() } else { self.change_level() }
         }
         if self.is_faultless || !self.rng.per_mille(faulty) {

@@ -330,6 +330,8 @@ impl Keeper {
                 self.wishes.retain(|wish, _| !wish.counts_on(host));
                 self.wish(Wish::StandbyLost(host));
             }
+            // This counts as a lost answer. The next directive brings the same record, with the settings.
+            Event::ProposalAnswered { record: Some(record) } if self.would_end_wanted_session(&record) => {}
             Event::ProposalAnswered { record } => {
                 self.proposal = None;
                 if let Some(record) = record {
@@ -353,6 +355,14 @@ impl Keeper {
             self.settings_at = vm.authority.generation;
             self.vm = vm;
         }
+    }
+
+    /// Whether a new request has ended `closing`. With the known settings, this record would end the session and cost a copy.
+    fn would_end_wanted_session(&self, record: &Authority) -> bool {
+        let known = &self.vm.authority;
+        let is_reopened = known.closing && !record.closing && record.power == known.power && record.good == known.good;
+        let is_session_open = self.wishes.keys().all(|wish| matches!(wish, Wish::MemoryHeld(_)));
+        record.generation > known.generation && is_reopened && is_session_open
     }
 
     fn adopt_record(&mut self, record: Authority) {

@@ -345,3 +345,37 @@ fn a_guest_at_level_2_is_taken_up_as_ever_and_may_be_raised_to_level_3() {
     bench.state.must(bench.state.change(1, AuthorityChange::MemoryHeld { host: H2 }));
     assert_eq!(gates(&bench.tell(30)), [Gate::Open]);
 }
+
+/// Level 3 has ended before the standby was on record. It is asked for again while the proposal of `wish` is under way.
+fn asked_again_while_closing(wish: Event) -> Bench {
+    let mut state = protected();
+    state.features = crate::features::FeatureLevel::SUPPORTED;
+    state.must(place(1, Level::System, &[H1, H2]));
+    state.start(1, H1, true);
+    let mut bench = Bench::new(H1, state);
+    bench.lease(0);
+    bench.at(50, Event::Started);
+    bench.state.must(place(1, Level::Component, &[H1, H2]));
+    bench.tell(60);
+    assert!(bench.keeper.vm().authority.closing);
+    assert_eq!(bench.proposed(90, wish).len(), 1);
+    bench.state.must(place(1, Level::System, &[H1, H2]));
+    bench
+}
+
+#[test]
+fn a_refusal_does_not_end_a_session_that_is_wanted_again() {
+    let mut bench = asked_again_while_closing(Event::MemoryHeld { host: H2 });
+    let record = Some(bench.state.record(1).clone());
+    assert_eq!(bench.proposed(100, Event::ProposalAnswered { record }), []);
+    assert!(bench.keeper.vm().sends_memory());
+    bench.tell(110);
+    assert_eq!(bench.proposed(120, Event::MemoryHeld { host: H2 }), [AuthorityChange::MemoryHeld { host: H2 }]);
+}
+
+#[test]
+fn a_guest_whose_session_has_failed_does_not_wait_for_the_new_settings() {
+    let mut bench = asked_again_while_closing(Event::StandbyLost { host: H2 });
+    let record = Some(bench.state.record(1).clone());
+    assert_eq!(bench.proposed(100, Event::ProposalAnswered { record }), [AuthorityChange::StandbyLost { host: H2 }]);
+}
