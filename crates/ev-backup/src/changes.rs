@@ -5,16 +5,11 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 
+use ev_storage::extents::{LAST, SHARED, UNWRITTEN, extents};
 use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
-use crate::kernel::extents;
 use crate::manifest::PART_BYTES;
-
-/// Flags of an extent, from Linux's `fiemap.h`.
-const LAST: u32 = 0x1;
-const UNWRITTEN: u32 = 0x800;
-const SHARED: u32 = 0x2000;
 
 /// The numbers of the parts that are no holes. The last part is always among them, because it gives the file its size.
 pub fn parts_with_data(file: &File, bytes: u64) -> io::Result<Vec<u64>> {

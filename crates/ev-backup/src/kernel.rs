@@ -1,9 +1,8 @@
-//! Calls Linux for priorities, mounts and the addresses of blocks. The code is unsafe because our libraries do not offer these calls.
+//! Calls Linux for priorities and mounts. The code is unsafe because our libraries do not offer these calls.
 
 use std::ffi::{CStr, CString};
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::ops::Range;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
@@ -15,11 +14,6 @@ use rustix::process::{Signal, getpid, getsid, set_parent_process_death_signal, s
 /// From Linux's `ioprio.h`.
 const IOPRIO_WHO_PROCESS: libc::c_long = 1;
 const IOPRIO_IDLE: libc::c_long = 3 << 13;
-/// From `fs.h` and `fiemap.h`.
-const FS_IOC_FIEMAP: libc::Ioctl = 0xC020_660B;
-const FIEMAP_FLAG_SYNC: u32 = 1;
-/// Extents that are asked for at once.
-const EXTENTS: u8 = 32;
 
 /// The attributes of a mount whose files must not be programs or devices.
 pub const ONLY_DATA: u64 = libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NOEXEC;
@@ -100,44 +94,4 @@ pub unsafe fn in_child(mut calls: impl FnMut() -> io::Result<()> + Send + Sync +
     };
     // SAFETY: `prepare` makes one system call, and the caller vouches for `calls`. No safe function runs code in a child.
     unsafe { command.pre_exec(prepare) }.status().map(drop)
-}
-
-/// `struct fiemap_extent`.
-#[repr(C)]
-#[derive(Clone, Copy, Default)]
-pub struct Extent {
-    pub logical: u64,
-    pub physical: u64,
-    pub length: u64,
-    _reserved64: [u64; 2],
-    pub flags: u32,
-    _reserved: [u32; 3],
-}
-
-/// `struct fiemap`, with room for [`EXTENTS`].
-#[repr(C)]
-#[derive(Default)]
-struct Map {
-    start: u64,
-    length: u64,
-    flags: u32,
-    mapped: u32,
-    count: u32,
-    _reserved: u32,
-    extents: [Extent; 32],
-}
-
-/// The extents that overlap a range of the file, after its cached writes have got their blocks.
-pub fn extents(file: &File, Range { mut start, end }: Range<u64>) -> io::Result<Vec<Extent>> {
-    let mut all = Vec::new();
-    while start < end {
-        let mut map =
-            Map { start, length: end - start, flags: FIEMAP_FLAG_SYNC, count: EXTENTS.into(), ..Map::default() };
-        // SAFETY: `map` is a `struct fiemap` with room for `count` extents, and the kernel keeps no pointer.
-        check(unsafe { libc::ioctl(file.as_raw_fd(), FS_IOC_FIEMAP, &raw mut map) })?;
-        let found = &map.extents[..usize::try_from(map.mapped).map_err(io::Error::other)?];
-        start = found.last().map_or(end, |last| last.logical + last.length);
-        all.extend(found);
-    }
-    Ok(all)
 }

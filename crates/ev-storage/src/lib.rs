@@ -6,6 +6,7 @@
 pub mod alone;
 pub mod device;
 pub mod durable;
+pub mod extents;
 pub mod folder;
 pub mod known;
 pub mod look;
