@@ -10,6 +10,7 @@ pub mod location;
 pub mod metadata;
 pub mod nbd;
 pub mod ova_ovf;
+pub mod site_changes;
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -67,5 +68,6 @@ mod tests {
         check("image_header", image_header::run, &image_header::seeds());
         check("ova_ovf", ova_ovf::run, &ova_ovf::seeds());
         check("location", location::run, &location::seeds());
+        check("site_changes", site_changes::run, &site_changes::seeds());
     }
 }
