@@ -50,6 +50,10 @@ export function cure({ kind, object, details }: Pick<Alert, "kind" | "object" | 
     case "backup-target-low":
     case "backup-key-pending":
       return { name: "Look at the targets", address: pageOf("backups", "targets") };
+    case "standby-site-late":
+    case "copies-late":
+    case "sites-conflict":
+      return { name: "Look at the copies", address: pageOf("backups", "standby") };
     case "last-backups-deleted":
       return { name: "Look at the backups", address: pageOf("backups") };
     case "storage-low": {

@@ -25,6 +25,7 @@ pub mod qemu_versions;
 pub mod reserve;
 pub mod schedules;
 pub mod scrub;
+pub mod sites;
 pub mod snapshots;
 pub mod upgrade;
 pub mod votes;

@@ -107,6 +107,7 @@ kinds! { EVENTS, of_event(EventKind):
     90 BackupsChanged "Backups, a backup target or a schedule of backups were changed."
     91 ReceiverCutOff "A receiver of alerts was removed or changed without a fresh password."
     92 DriveRenamed "A drive that a person has named as a disk has another path."
+    93 SitesChanged "A standby site was set up, or a VM has changed its site."
     other AlertBegan other AlertOver
 }
 
@@ -183,6 +184,9 @@ kinds! { ALERTS, of_alert(AlertKind):
     192 OnBattery "The UPS of a host has switched to its battery."
     193 UpsSilent "A host can't read its UPS."
     194 HardwareUnhealthy "A sensor, a UPS, a software RAID or the memory of a host reports a fault."
+    195 StandbySiteLate "The standby site has no recent copy of some VMs."
+    196 CopiesLate "This standby site has no recent copy of some VMs."
+    197 SitesConflict "Two sites may run the same VM."
 }
 
 /// The number of the notification that tells of an event.

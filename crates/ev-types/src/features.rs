@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 /// - 10 (2026-12): listings of backup targets as jobs, jobs that can be cancelled, restores over lost disks, the protection of backups
 ///   against a stolen token, drives that are known under any path, takeovers of guests that have not shut down, last hosts without a lease,
 ///   events that name their job, alerts of clocks, filters of addresses, CDs and keys for running guests, generation IDs,
-///   certificates of 2023, notes, schedules for several days or VMs, UPS and sensors.
+///   certificates of 2023, notes, schedules for several days or VMs, UPS and sensors, standby sites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FeatureLevel(pub u32);
@@ -92,6 +92,8 @@ impl FeatureLevel {
     pub const FIRST_WEEK: Self = Self(10);
     /// A UPS and sensors raise alerts, and VMs leave a host that runs on battery.
     pub const UPS_AND_SENSORS: Self = Self(10);
+    /// Another pool keeps copies of VMs, and can take them over.
+    pub const STANDBY_SITES: Self = Self(10);
     /// The level of this program. Raise it when a command, a field that changes what a command does, or an enum value is added
     /// after a release, and let `ev_core::pool::Command::needs` name the new level there.
     pub const SUPPORTED: Self = Self(10);

@@ -44,6 +44,7 @@ fn example(kind: &str) -> (AlertKind, &'static str) {
         "clock-wrong" => json!({"behind": "beta", "gap": {"behind": {"host": "alpha", "more_than": "an hour"}}}),
         "replicas-differ" => json!({"hosts": ["alpha", "beta"]}),
         "drive-unhealthy" => json!({"device": "/dev/sda", "serial": "K4711"}),
+        "standby-site-late" | "copies-late" | "sites-conflict" => json!({"site": "depot"}),
         "on-battery" => json!({"low": false}),
         "hardware-unhealthy" => json!({"source": "ipmi", "name": "FAN 2"}),
         "disks-put-aside" => json!({"vm": "db01"}),
@@ -79,6 +80,7 @@ fn page_of(kind: &str) -> &'static str {
     let pages = [
         ("ransomware", "unconfirmed removed pending last-backups"),
         ("power", "battery ups-silent hardware"),
+        ("standby-site", "site copies-late"),
         ("backups", "backup"),
         ("schedules", "schedule"),
         ("snapshots", "snapshot"),

@@ -67,6 +67,7 @@ impl PoolState {
             Command::CertificateSet { certificate } => self.set_certificate(certificate.map(|boxed| *boxed)),
             Command::Schedule { name, change } => self.change_schedule(unix_ms, &name, *change),
             Command::OtherPools { change } => self.change_other_pools(change),
+            Command::Sites(change) => self.change_sites(unix_ms, *change),
             Command::UserSet { name, grants } => self.set_user(unix_ms, name, grants),
             Command::UserRestore { name, user } => self.restore_user(unix_ms, name, *user),
             Command::UserInvite { name, invitation } => self.invite_user(&name, invitation),

@@ -99,6 +99,7 @@ pub enum Command {
     OtherPools {
         change: OtherPoolsChange,
     },
+    Sites(Box<crate::sites::SitesChange>),
     /// Adds a user, or changes what one may do.
     UserSet {
         name: String,
@@ -564,6 +565,7 @@ impl Command {
             Self::MemberRelease { .. } | Self::Upgrade { .. } => FeatureLevel::UPGRADES,
             Self::UserSet { name, .. } if name.contains(['@', '+']) => FeatureLevel::FIRST_WEEK,
             Self::Note { .. } => FeatureLevel::FIRST_WEEK,
+            Self::Sites(_) => FeatureLevel::STANDBY_SITES,
             Self::VmHome { .. } => FeatureLevel::UPS_AND_SENSORS,
             Self::Drill { .. } => FeatureLevel::DRILLS,
             Self::Schedule { change, .. } => change.needs(),

@@ -18,6 +18,7 @@ pub(super) mod guard_alerts;
 
 mod hardware_alerts;
 mod planned;
+mod site_alerts;
 
 use std::sync::Arc;
 
@@ -265,6 +266,7 @@ impl PoolState {
             | Command::MemberRelease { .. }
             | Command::Upgrade { .. }
             | Command::VmHome { .. }
+            | Command::Sites(_)
             | Command::Drill { .. }
             | Command::MemberKey { .. }
             | Command::UserPassword { .. }

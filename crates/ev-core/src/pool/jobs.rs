@@ -297,6 +297,7 @@ impl PoolState {
     /// # Errors
     /// A job is restoring the VM's disks. It would replace whatever a guest writes meanwhile.
     pub fn check_not_held(&self, vm: VmId) -> Result<(), Refusal> {
+        self.check_owned(vm)?;
         let holder = self.open_jobs().find(|(_, job)| job.vm == Some(vm) && job.kind.reverts_to().is_some());
         match holder.filter(|_| self.features >= FeatureLevel::SAFE_BACKUPS) {
             Some((job, Job { object, .. })) => Err(Refusal::Restoring { vm: object.clone(), job }),
@@ -331,6 +332,13 @@ impl PoolState {
         if changes_device || matches!(kind, JobKind::Switch { .. }) {
             self.check_devices_stay(vm)?;
         }
+        if matches!(kind, JobKind::Snapshot { .. }) {
+            self.check_has_own_data(vm)?;
+        }
+        // The next start gives a copy the hardware of its source.
+        if changes_device {
+            self.check_owned(vm)?;
+        }
         if kind.removes_disk() || kind.grows_disk() {
             self.check_snapshots_saved(vm)?;
         }
@@ -338,6 +346,7 @@ impl PoolState {
             self.check_not_held(vm)?;
         }
         if let JobKind::Backup { target, .. } = &kind {
+            self.check_owned(vm)?;
             self.check_new_backup(target)?;
         }
         if let JobKind::Backup { target, schedule: None, .. } = &kind {

@@ -39,6 +39,7 @@ pub(crate) mod schedules;
 mod set_back;
 mod settings;
 mod signed;
+pub(crate) mod sites;
 mod state;
 #[cfg(test)]
 mod tests;

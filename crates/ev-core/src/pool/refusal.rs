@@ -344,6 +344,8 @@ pub enum Refusal {
     BadSettings(SettingsFault),
     #[error("cannot shorten the lease while protected VMs are running ({0} is): shut them down first (ev vm-shutdown)")]
     LeasesOut(String),
+    #[error(transparent)]
+    Site(#[from] crate::sites::SiteRefusal),
 }
 
 fn job_text(job: Option<u64>) -> String {

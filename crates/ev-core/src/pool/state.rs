@@ -28,6 +28,7 @@ use super::other_pools::OtherPools;
 use super::schedules::Schedule;
 use super::settings::Settings;
 use super::signed::SignedEntries;
+use super::sites::Sites;
 use super::upgrade::Upgrade;
 use super::vms::compared::Compared;
 use super::vms::deleted::DeletedVm;
@@ -167,6 +168,8 @@ pub struct PoolState {
     /// VMs that have left a host on battery, each with the host to which it will go back.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub homes: BTreeMap<VmId, HostId>,
+    #[serde(default, skip_serializing_if = "Sites::is_empty")]
+    pub sites: Sites,
 }
 
 /// The pool itself.

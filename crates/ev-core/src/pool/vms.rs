@@ -283,6 +283,9 @@ impl PoolState {
             return Ok(Outcome::Done);
         }
         check_not_reverting(vm)?;
+        if level > vm.level {
+            self.check_has_own_data(id)?;
+        }
         // A move ends with it: the VM may have left the hosts between which it moved.
         let mut new = Vm { level, hosts, moving: None, moved_from: None, ..vm.clone() };
         new.authority = authority::placed(vm, &new, self.features)?;

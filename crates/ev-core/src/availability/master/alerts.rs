@@ -77,7 +77,12 @@ impl Alerts {
         self.members.add(view, &mut wanted);
         access::add_tokens(state, &mut wanted);
         access::add_certificate(state, &mut wanted);
-        for kind in state.backup_alerts().into_iter().chain(state.alerts_of_secrets()) {
+        for kind in state
+            .backup_alerts()
+            .into_iter()
+            .chain(state.alerts_of_secrets())
+            .chain(crate::sites::alerts(state, unix_ms))
+        {
             wanted.add(state.pool.as_ref().map_or("", |pool| pool.name.as_str()), kind);
         }
         members::add_receivers(view, &mut wanted);

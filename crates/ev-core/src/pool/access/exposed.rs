@@ -24,6 +24,8 @@ pub enum SecretKind {
     Password,
     #[display("the second factor of")]
     SecondFactor,
+    #[display("the token for the copies from")]
+    StandbyToken,
 }
 
 impl SecretKind {
@@ -35,6 +37,7 @@ impl SecretKind {
             Self::SnmpReader => "snmp-reader",
             Self::Password => "password",
             Self::SecondFactor => "second-factor",
+            Self::StandbyToken => "standby-token",
         }
     }
 
@@ -56,6 +59,9 @@ impl SecretKind {
             Self::SnmpReader => {
                 format!("choose a new one, and set it here (ev snmp-add {name}) and in the monitoring system")
             }
+            Self::StandbyToken => format!(
+                "make a new one on that site (ev standby-token), and enter it here: ev standby-set {name} --secret-file FILE"
+            ),
             Self::Password => format!("let {name} set a new password: ev user-invite {name}"),
             Self::SecondFactor => {
                 format!("let {name} set up a new second factor (ev second-factor-off, ev second-factor-on)")
@@ -88,6 +94,9 @@ impl PoolState {
         }
         for (name, reader) in &self.snmp_readers {
             all.push((SecretKind::SnmpReader, name.as_str(), reader.secret.0.as_str()));
+        }
+        for (name, source) in &self.sites.sources {
+            all.push((SecretKind::StandbyToken, name.as_str(), source.pulling.token.0.as_str()));
         }
         for (name, user) in &self.users {
             all.extend(user.password.iter().map(|hash| (SecretKind::Password, name.as_str(), hash.0.as_str())));

@@ -74,6 +74,7 @@ impl PoolState {
         }
         // Somebody who has the old keys can pretend to be the pool. Programs and people that believe him have sent him their tokens and passwords.
         self.admin_tokens.clear();
+        self.sites.end_tokens();
         self.sessions.clear();
         self.tokens.retain(|_, token| token.used);
         self.users.values_mut().for_each(|user| user.invitation = None);

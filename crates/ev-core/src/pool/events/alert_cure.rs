@@ -3,6 +3,7 @@
 use super::alert_kind::{AlertKind, LargeSnapshot, Left, MemoryLack};
 use super::guard_alerts::of_guard;
 use super::hardware_alerts::of_hardware;
+use super::site_alerts::of_sites;
 use crate::ids::VmId;
 use crate::pool::maintenance::Purpose;
 use crate::pool::vms::compared::Compared;
@@ -90,6 +91,7 @@ impl AlertKind {
             Self::BackupsNotDeleted { .. } => DELETION_ACTION.into(),
             of_guard!() => self.guard_words().action,
             of_hardware!() => self.hardware_words().action,
+            of_sites!() => self.site_words().action,
             Self::AuditTrailFails { .. } => AUDIT_ACTION.into(),
             Self::ProcessorFeatureLost { .. } => FEATURE_ACTION.into(),
             Self::KvmTrialFails { .. } => KVM_ACTION.into(),

@@ -10,6 +10,7 @@ use super::alerts::Severity;
 use super::event_kind::{called, named};
 use super::guard_alerts::{Idleness, of_guard};
 use super::hardware_alerts::of_hardware;
+use super::site_alerts::of_sites;
 use crate::ids::{DiskId, HostId, MemberId, NetworkId, VmId};
 use crate::pool::access::exposed::SecretKind;
 use crate::pool::maintenance::Purpose;
@@ -65,6 +66,12 @@ pub enum AlertKind {
     OnBattery { host: HostId, low: bool },
     #[display("the host would not notice a power failure: {why}")]
     UpsSilent { host: HostId, why: String },
+    #[display("the standby site {site} has no recent copy of {}", listed(vms))]
+    StandbySiteLate { site: String, vms: Vec<String> },
+    #[display("this site has no recent copy of {} from {site}", listed(vms))]
+    CopiesLate { site: String, vms: Vec<String> },
+    #[display("both this site and {site} may run {}. Nothing is copied until a person chooses", listed(vms))]
+    SitesConflict { site: String, vms: Vec<String> },
     #[display("{name} reports a fault: {why}")]
     HardwareUnhealthy { host: HostId, source: SensorSource, name: String, why: String, urgent: bool },
     #[display("VMs on this host are emulated and slow, because KVM is missing")]
@@ -314,6 +321,7 @@ impl AlertKind {
             | Self::HostOutOfMemory { .. }
             | Self::PoolForked { .. }
             | Self::VmForked { .. }
+            | Self::SitesConflict { .. }
             | Self::NoPoolMaster { .. }
             | Self::HostsSilent
             | Self::MemberStopped { .. }
@@ -386,6 +394,7 @@ impl AlertKind {
             Self::BackupsNotDeleted { name, .. } => format!("backups-not-deleted/{name}"),
             of_guard!() => self.guard_words().key,
             of_hardware!() => self.hardware_words().key,
+            of_sites!() => self.site_words().key,
             Self::HostsSilent => "hosts-silent".to_owned(),
             Self::MemberStopped { .. } => "member-stopped".to_owned(),
             Self::NoQuorumServer => "quorum/none".to_owned(),

@@ -14,6 +14,7 @@ use super::alert_kind::{AlertKind, listed};
 use super::alerts::Alert;
 use super::guard_alerts::of_guard;
 use super::hardware_alerts::of_hardware;
+use super::site_alerts::of_sites;
 use crate::authority::Power;
 use crate::ids::{HostId, NetworkId, VmId};
 use crate::pool::state::PoolState;
@@ -94,6 +95,7 @@ impl AlertKind {
             Self::BackupsNotDeleted { .. } => "can't delete its expired backups",
             of_guard!() => self.guard_words().predicate,
             of_hardware!() => self.hardware_words().predicate,
+            of_sites!() => self.site_words().predicate,
             Self::ShutdownIgnored { .. } => "has not shut down",
             Self::VmStuck { .. } => "is stuck",
             Self::HostsLeftBehind { .. } => "has lost a host",

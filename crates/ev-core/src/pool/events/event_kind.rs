@@ -188,6 +188,8 @@ pub enum EventKind {
     #[display("disk {disk}: {outcome}{}", repair_text(outcome, repaired.as_ref()))]
     DiskCompared { disk: usize, outcome: Compared, repaired: Option<Repaired> },
 
+    #[display("{news}")]
+    SitesChanged { news: crate::sites::SiteNews },
     #[display("snapshot {name} taken")]
     SnapshotTaken { name: String },
     #[display("snapshot {name} deleted")]

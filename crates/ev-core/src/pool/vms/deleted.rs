@@ -173,6 +173,7 @@ impl PoolState {
             oldest.and_then(|id| self.purged.remove(&id));
         }
         self.purged.insert(id, unix_ms);
+        self.sites.custody.remove(&id);
         self.snapshots.retain(|_, snapshot| snapshot.vm != id);
         Ok(Outcome::Done)
     }

@@ -11,6 +11,7 @@ use crate::pool::events::event_kind::EventKind;
 use crate::pool::jobs::JobKind;
 use crate::pool::refusal::Refusal;
 use crate::pool::state::PoolState;
+use crate::sites::Role;
 use crate::vm::Vm;
 
 impl PoolState {
@@ -21,6 +22,9 @@ impl PoolState {
     pub fn check_snapshot_revert(&self, id: SnapshotId) -> Result<&Vm, Refusal> {
         let snapshot = self.snapshots.get(&id).ok_or(Refusal::NoSuchSnapshot)?;
         let vm = self.vms.get(&snapshot.vm).ok_or(Refusal::NoSuchVm)?;
+        if self.role_of(vm.id) != (Role::Taking { id, is_fitted: true }) {
+            self.check_owned(vm.id)?;
+        }
         if !snapshot.is_complete() {
             return Err(Refusal::SnapshotIncomplete);
         }
@@ -71,7 +75,7 @@ impl PoolState {
         Ok(())
     }
 
-    pub(super) fn end_snapshot_revert(
+    pub(in crate::pool) fn end_snapshot_revert(
         &mut self,
         id: SnapshotId,
         hosts: &BTreeSet<HostId>,

@@ -82,6 +82,8 @@ pub enum SnapshotPurpose {
     Comparison,
     /// Evenkeel backs it up. It may stay until the next backup, which then reads only the changes.
     Backup,
+    /// A standby site reads it. It stays until the next round, which then sends only the changes.
+    Standby,
 }
 
 /// What happens to a snapshot.
@@ -161,6 +163,7 @@ impl SnapshotChange {
     pub(in crate::pool) fn needs(&self) -> FeatureLevel {
         match self {
             Self::Begin { purpose: SnapshotPurpose::Backup, .. } | Self::Restored { .. } => FeatureLevel::BACKUPS,
+            Self::Begin { purpose: SnapshotPurpose::Standby, .. } => FeatureLevel::STANDBY_SITES,
             Self::Release { .. } => FeatureLevel::PROVED_DELETIONS,
             Self::KeepSingle | Self::Fetched { .. } => FeatureLevel::FETCHED_SNAPSHOTS,
             Self::Abandon { .. } => FeatureLevel::SAFE_BACKUPS,
@@ -274,6 +277,7 @@ impl PoolState {
     ) -> Result<Outcome, Refusal> {
         match change {
             SnapshotChange::Begin { vm, name, hosts: unfinished, purpose } => {
+                self.check_has_own_data(vm)?;
                 let config = Arc::new(self.vms.get(&vm).ok_or(Refusal::NoSuchVm)?.config.clone());
                 let (hosts, standing) = (BTreeSet::new(), SnapshotStanding::Asked);
                 let (not_quiesced, is_single) = (None, false);
@@ -301,6 +305,7 @@ impl PoolState {
                 self.add_snapshot_event(unix_ms, id, |name| EventKind::SnapshotTaken { name });
             }
             SnapshotChange::Restored { vm, name, host, unix_ms, config } => {
+                self.check_owned(vm)?;
                 self.begin_snapshot(id, self.snapshot_of_backup((vm, host), name, unix_ms, &config)?)?;
             }
             SnapshotChange::Complete { host } => self.complete_snapshot(id, host)?,
@@ -327,7 +332,7 @@ impl PoolState {
         Ok(Outcome::Done)
     }
 
-    fn begin_snapshot(&mut self, id: SnapshotId, new: Snapshot) -> Result<(), Refusal> {
+    pub(in crate::pool) fn begin_snapshot(&mut self, id: SnapshotId, new: Snapshot) -> Result<(), Refusal> {
         if new.purpose == SnapshotPurpose::Person {
             self.check_new_snapshot(new.vm, &new.name)?;
         }
@@ -412,7 +417,7 @@ impl PoolState {
         if let Some((job, _)) = self.open_jobs().find(|(_, job)| job.kind.uses(id)) {
             return Err(Refusal::SnapshotInUse(job));
         }
-        match self.vms.get(&snapshot.vm).filter(|vm| vm.reverting == Some(id)) {
+        match self.vms.get(&snapshot.vm).filter(|vm| vm.reverting == Some(id) || self.starts_from(vm.id, id)) {
             Some(vm) => Err(Refusal::Reverting(vm.name.clone())),
             None => Ok(()),
         }
