@@ -13,3 +13,4 @@ pub mod joint;
 pub mod mirror;
 pub mod rng;
 pub mod schedules;
+pub mod sites;

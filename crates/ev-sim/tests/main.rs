@@ -8,3 +8,4 @@ mod drill;
 mod isolation;
 mod joint;
 mod mirror;
+mod sites;
