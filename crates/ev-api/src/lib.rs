@@ -39,6 +39,7 @@ pub mod route;
 pub mod routes;
 pub mod schedule;
 pub mod sensor;
+pub mod site;
 pub mod snapshot;
 pub mod storage;
 pub mod stream;

@@ -32,10 +32,11 @@ fn callers() -> [(&'static str, Caller); 7] {
 }
 
 /// The heading of each table, and how the paths in it begin after `/v1/`. The last table has all other paths.
-const SUBJECTS: [(&str, &[&str]); 8] = [
+const SUBJECTS: [(&str, &[&str]); 9] = [
     ("VMs", &["vms", "deleted-vms"]),
     ("Disks, snapshots and files", &["disks", "snapshots", "exports", "images", "library"]),
     ("Backups", &["backups", "backup-targets", "backup-files", "deleted-backups", "removed-backup-targets"]),
+    ("Standby sites", &["sites"]),
     ("Hosts, quorum servers, storages and networks", &["hosts", "quorum-servers", "storages", "networks"]),
     ("Events, jobs and alerts", &["events", "jobs", "alerts", "stream", "receivers", "receivers-test", "snmp-readers"]),
     ("Signing in", &["sign-in", "session", "invitations", "second-factor"]),

@@ -37,6 +37,7 @@ use crate::pool::{
 use crate::receiver::{ReceiverSet, ReceiverTested, ReceiverView, SnmpReaderSet, SnmpReaderView};
 use crate::route::Nothing;
 use crate::schedule::{ScheduleRunning, ScheduleSettings, ScheduleView};
+use crate::site::{SiteHandOver, SiteStart, SitesView, SourceSettings, StandbyToken, VmChoice};
 use crate::snapshot::{SnapshotClone, SnapshotTake, SnapshotView, SnapshotsAsked};
 use crate::storage::{StorageRemove, StorageSet, StorageView};
 use crate::stream::{Line, StreamFrom};
@@ -124,6 +125,25 @@ crate::routes! { documented
     SetOtherPool: Put "/v1/pools/{pool}" [pool] (how: OtherPoolSet) -> Done, GrantAccess, Pool, Master;
     /// Removes another pool from the console.
     RemoveOtherPool: Delete "/v1/pools/{pool}" [pool] -> Done, GrantAccess, Pool, Master;
+
+    /// Shows the standby sites of this pool, and the copies that it keeps for other pools.
+    ShowSites: Get "/v1/sites" -> SitesView, See, Pool, MasterIfAny;
+    /// Makes the token with which a standby site reads some VMs. It replaces the earlier token of that site.
+    AllowStandbySite: Put "/v1/sites/standbys/{site}" [site] (choice: VmChoice) -> StandbyToken, GrantAccess, Pool, Master;
+    /// Revokes the token of a standby site.
+    RevokeStandbySite: Delete "/v1/sites/standbys/{site}" [site] -> Done, GrantAccess, Pool, Master;
+    /// Makes this pool a standby site of another one.
+    AddSource: Put "/v1/sites/sources/{site}" [site] (how: SourceSettings) -> Done, GrantAccess, Pool, Master;
+    /// Changes the settings for the copies from another pool.
+    ChangeSource: Post "/v1/sites/sources/{site}" [site] (how: SourceSettings) -> Done, GrantAccess, Pool, Master;
+    /// Stops fetching changes from another pool. The copies stay.
+    RemoveSource: Delete "/v1/sites/sources/{site}" [site] -> Done, GrantAccess, Pool, Master;
+    /// Shuts VMs down, and leaves their next start to a standby site.
+    HandOverToSite: Post "/v1/sites/hand-over" (how: SiteHandOver) -> Done, Administer, Pool, Master;
+    /// Starts VMs from their copies.
+    StartCopies: Post "/v1/sites/start" (how: SiteStart) -> Done, Administer, Pool, Master;
+    /// Gives up this site's claim on a VM that is off. The VM becomes a copy, and keeps its data.
+    YieldToSite: Post "/v1/vms/{vm}/yield" [vm] -> Done, Administer, Vm, Master;
 
     /// Lists the schedules for snapshots, backups and drills.
     ListSchedules: Get "/v1/schedules" -> Vec<ScheduleView>, See, Pool, MasterIfAny;

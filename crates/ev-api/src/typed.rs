@@ -97,6 +97,22 @@ pub fn rate(text: &str) -> Result<u64, String> {
     if text.trim() == "0" { Ok(0) } else { size(text) }
 }
 
+/// The same for a link, whose speed people know in bits: also `20Mbit` or `20 Mbit/s`, in powers of 1,000.
+pub fn link_rate(text: &str) -> Result<u64, String> {
+    let (bare, wrong) = (text.trim().trim_end_matches("/s"), || {
+        format!("{text:?} is not a speed: give one such as 20Mbit, 2M for bytes, or 0")
+    });
+    let small = bare.to_ascii_lowercase();
+    let Some(bits) = small.strip_suffix("bit").or_else(|| bare.strip_suffix("bps")).or_else(|| bare.strip_suffix('b'))
+    else {
+        return rate(bare).map_err(|_| wrong());
+    };
+    let power =
+        (1..).zip(["k", "m", "g"]).find(|(_, unit)| bits.to_ascii_lowercase().ends_with(unit)).ok_or_else(wrong)?.0;
+    let binary = u128::from(size(bits).map_err(|_| wrong())?);
+    u64::try_from(binary * 1_000_u128.pow(power) / 1_024_u128.pow(power) / 8).map_err(|_| wrong())
+}
+
 /// A size such as `20G` or `0.5 TB`. All units are powers of 1024, as in VMware and Windows. A plain number is bytes.
 pub fn size(text: &str) -> Result<u64, String> {
     bytes(text, 0).ok_or_else(|| format!("{text:?} is not a size: give a number with K, M, G or T, such as 20G"))
