@@ -88,6 +88,10 @@ impl Am {
             self.disks.discard_prepared();
             return drop(caller.send(AmAnswer::Done));
         };
+        // `evd` may have put the copy in its place just now.
+        if !self.snapshots.has(id) && !self.part.has_guest() {
+            self.snapshots.look();
+        }
         if !self.snapshots.has(id) {
             return refuse(caller, "this host has no complete copy of the snapshot".to_owned());
         }
