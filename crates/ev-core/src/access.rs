@@ -72,6 +72,8 @@ pub enum Caller {
         /// The most that the person can do by this way, with any password. It is less through the console of another pool.
         most: SignIn,
     },
+    /// The standby site of this name, with its token.
+    StandbySite(String),
     /// Nobody whom the pool knows.
     Stranger,
 }
@@ -93,6 +95,8 @@ pub enum Action {
     OwnSignIn,
     /// What hosts ask each other.
     ServeHost,
+    /// Takes and reads the snapshots for a standby site.
+    ServeStandbySite,
     /// Changes which pool this host belongs to.
     ChangeMembership,
     /// Needs no right, since it tells nothing about the pool, or brings a proof of its own.
@@ -129,6 +133,8 @@ pub enum Needs {
     RootHere,
     /// To be a host of the pool.
     Host,
+    /// To be a standby site.
+    StandbySite,
 }
 
 /// Whether the caller may do this.
@@ -138,7 +144,10 @@ pub enum Needs {
 pub fn may(caller: &Caller, action: Action, object: Object<'_>) -> Result<(), Needs> {
     let (role, sign_in) = match action {
         Action::Open => return Ok(()),
-        Action::OwnSignIn if *caller == Caller::Stranger => return Err(Needs::SignIn),
+        Action::ServeStandbySite => {
+            return if matches!(caller, Caller::StandbySite(_)) { Ok(()) } else { Err(Needs::StandbySite) };
+        }
+        Action::OwnSignIn if matches!(caller, Caller::Stranger | Caller::StandbySite(_)) => return Err(Needs::SignIn),
         Action::OwnSignIn => return Ok(()),
         Action::See => (Role::Viewer, SignIn::Looks),
         Action::Operate => (Role::Operator, SignIn::Acts),
@@ -162,7 +171,7 @@ pub fn may(caller: &Caller, action: Action, object: Object<'_>) -> Result<(), Ne
                 Ok(())
             }
         }
-        Caller::Token(_) | Caller::User { .. } => Err(Needs::Role(role)),
+        Caller::Token(_) | Caller::User { .. } | Caller::StandbySite(_) => Err(Needs::Role(role)),
         Caller::Stranger if action == Action::GrantAccess => Err(Needs::Root),
         Caller::Stranger => Err(Needs::SignIn),
     }

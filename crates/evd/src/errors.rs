@@ -51,6 +51,10 @@ pub fn lacking(needs: Needs) -> ApiError {
             let message = "only root on the host itself can do this".to_owned();
             (ErrorCode::Forbidden, message, "run ev as root on that host")
         }
+        Needs::StandbySite => {
+            let message = "this is not the token of a standby site".to_owned();
+            (ErrorCode::Forbidden, message, "make one with ev standby-token")
+        }
         Needs::Host => {
             let message = "only hosts of the pool can send this request".to_owned();
             (ErrorCode::Forbidden, message, "GET /v1/openapi.json describes the requests for others")

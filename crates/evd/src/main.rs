@@ -4,6 +4,7 @@ mod answers;
 mod app;
 mod background;
 mod between_hosts;
+mod between_sites;
 mod check;
 mod config;
 mod desk;

@@ -20,6 +20,7 @@ pub mod protection;
 pub mod resolve;
 pub mod schedules;
 pub mod settings;
+pub mod sites;
 pub mod snapshots;
 pub mod transfer;
 pub mod view;

@@ -5,5 +5,6 @@ pub mod exports;
 pub mod files;
 pub mod images;
 pub mod library;
+pub mod receiving;
 pub mod unfinished;
 pub mod uploads;

@@ -13,7 +13,7 @@ const SOURCES: &str = "crates/evd/src/";
 const LAYERS: [&[&str]; 7] = [
     &["answers", "config", "errors", "host"],
     &["stores"],
-    &["app", "between_hosts", "desk", "feed", "history", "pool", "remote", "uplinks", "vms"],
+    &["app", "between_hosts", "between_sites", "desk", "feed", "history", "pool", "remote", "uplinks", "vms"],
     &["check", "diagnose"],
     &["ops"],
     &["background", "http"],

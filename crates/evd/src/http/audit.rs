@@ -42,7 +42,7 @@ pub fn note(app: &App, row: &Row, object: &str, who: &Who, outcome: Result<(), &
     };
     let refused = outcome.is_err_and(|error| is_refusal(error.error));
     let is_change = match row.action {
-        Action::See | Action::ServeHost => false,
+        Action::See | Action::ServeHost | Action::ServeStandbySite => false,
         // Those who sign in have no name yet. `ops::sign_in` notes them.
         Action::Open => return,
         Action::Operate | Action::Administer | Action::GrantAccess | Action::OwnSignIn | Action::ChangeMembership => {

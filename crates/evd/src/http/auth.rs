@@ -88,6 +88,9 @@ fn of_bearer(app: &App, state: &PoolState, headers: &HeaderMap, from: IpAddr) ->
         let known = Known::new(caller, Author::User(user));
         return Ok(Known { session: Some(hash), through: began.or(through), ..known });
     }
+    if let Some((site, _)) = state.sites.standbys.iter().find(|(_, standby)| standby.token_hash == hash) {
+        return Ok(Known::new(Caller::StandbySite(site.clone()), Author::Token(token_id(&hash))));
+    }
     let Some(known) = state.admin_tokens.get(&hash) else {
         return refused("the token is not one of this pool's, or was revoked, or you are signed out");
     };
@@ -213,7 +216,9 @@ pub async fn has_lost_role(call: Call, action: Action, on: Scope) {
     let has_role = |caller: Caller| {
         let caller = match caller {
             Caller::User { grants, most, .. } => Caller::User { grants, sign_in: SignIn::Fresh, most },
-            other @ (Caller::Root | Caller::Host | Caller::Token(_) | Caller::Stranger) => other,
+            other @ (Caller::Root | Caller::Host | Caller::Token(_) | Caller::StandbySite(_) | Caller::Stranger) => {
+                other
+            }
         };
         may(&caller, action, call.state().object(&on)).is_ok()
     };

@@ -56,8 +56,8 @@ async fn ask_master(member: &Member, address: SocketAddr, door: Door, request: R
             Ok(response) => Instead(response),
             Err(error) => ApiError { error: ErrorCode::NoMaster, ..error }.into(),
         },
-        // A browser perhaps trusts only the certificate of the host that its page came from.
-        Door::Remote(from) if is_of_page(request.headers()) => {
+        // A browser perhaps trusts only the certificate of the host that its page came from. A standby site perhaps reaches only this host.
+        Door::Remote(from) if is_of_page(request.headers()) || request.uri().path().starts_with("/v1/for-standby/") => {
             let token = auth::token(request.headers());
             let passed_on = async {
                 let request = if token.is_none() { whole(request).await? } else { request };

@@ -20,6 +20,7 @@ use crate::between_hosts::{
     ShowImageUploadHere, ShowKeysHere, ShowMeasurementHere, ShowSnapshotRoom, ShowStatus, TakeKeys, TakeSnapshotHere,
     TestPrivateLink, VerifyAuditHere,
 };
+use crate::between_sites::{MakeOffer, MeasureCatalog, MeasureVmHere, ReportCopies, ShowCatalog};
 use crate::ops::access::{audit, certificate, hand_over, second_factor, sign_in, tokens, users};
 use crate::ops::alerts::{events, receivers, snmp_readers};
 use crate::ops::backups::{self, restore, targets};
@@ -28,6 +29,7 @@ use crate::ops::disks::{compare, disk_places, overwrites, revert, storages};
 use crate::ops::members::{hosts, maintenance, membership, networks, quorum_servers, upgrade};
 use crate::ops::protection::link_speed::Use;
 use crate::ops::protection::{measure, moves, protect, switch};
+use crate::ops::sites;
 use crate::ops::snapshots::{check, here};
 use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{cd, deleted, device_work, devices, grow_disk, hardware, vms};
@@ -37,7 +39,7 @@ use crate::pool::keys;
 /// One router behind both doors.
 pub fn all(app: Arc<App>) -> Router {
     let routes = between_hosts(between_pools(disks(vms_and_power(members(pool_wide(this_host(Routes::default())))))));
-    let routes = backups_and_targets(routes);
+    let routes = standby_sites(backups_and_targets(routes));
     let guard = from_fn_with_state(Arc::clone(&app), web_pages::guard);
     drills(routes).0.fallback(console::file).layer(guard).with_state(app)
 }
@@ -215,6 +217,19 @@ fn drills(routes: Routes) -> Routes {
         .on(async |call, ShowDrillPage { drill }| drill::reports::page(&call, &drill).await)
         .on(async |call, ShowDrillFileHere { hash }| Ok(drill::reports::file_here(&call, hash).await))
         .on(async |call, TestPrivateLink { link }| drill::paths::link_here(&call, link).await)
+}
+
+fn standby_sites(routes: Routes) -> Routes {
+    routes
+        .on(async |call, AllowStandbySite { site, choice }| sites::allow(&call, site, &choice).await)
+        .on(async |call, RevokeStandbySite { site }| sites::revoke(&call, site).await)
+        .on(async |call, ShowCatalog {}| sites::serve::catalog(&call))
+        .on(async |call, MeasureCatalog {}| sites::serve::measure(&call).await)
+        .on(async |call, ReportCopies { report }| sites::serve::note(&call, report).await)
+        .on(async |call, MakeOffer { wanted }| sites::serve::offer(&call, wanted).await)
+        .on(async |call, MeasureVmHere { vm }| here::measure(call.app, resolve::uuid(&vm)?).await)
+        .on_stream(streams::changes)
+        .on_stream(streams::changes_here)
 }
 
 fn between_pools(routes: Routes) -> Routes {

@@ -27,8 +27,10 @@ use crate::between_hosts::{
     ContinueImageHere, DownloadBackupFilesHere, DownloadDiagnosticsHere, DownloadExportHere, Offset, OpenConsoleHere,
     OpenScreenHere, UploadImageHere,
 };
+use crate::between_sites::{ReadChanges, ReadChangesHere};
 use crate::errors::internal;
 use crate::ops::backups;
+use crate::ops::sites;
 use crate::ops::transfer::{exports, images, library};
 use crate::ops::vm::{console, screen};
 use crate::ops::{Call, diagnostics, resolve};
@@ -173,6 +175,16 @@ async fn connect<Here: Route>(call: Call, vm: &str, request: Request) -> Result<
         }
     };
     socket::join(request, stream, note, over).await
+}
+
+pub async fn changes(call: Call, asked: ReadChanges, request: Request) -> Result<Response, Instead> {
+    let host = sites::serve::host_of(&call, &asked.key)?;
+    let stream = remote::open::<ReadChangesHere>(&call.member, host, &asked.key).await?;
+    Ok(join(request, stream, sites::serve::has_lost_right(call, asked.key)))
+}
+
+pub async fn changes_here(call: Call, asked: ReadChangesHere, request: Request) -> Result<Response, Instead> {
+    Ok(join(request, sites::serve::changes_here(&call, &asked.key)?, pending()))
 }
 
 pub async fn console_here(call: Call, asked: OpenConsoleHere, request: Request) -> Result<Response, Instead> {

@@ -180,16 +180,29 @@ pub async fn take_for_backup(call: &Call, vm: VmId, name: &str, wanted: Wanted) 
         let is_there = known.hosts.union(&known.unfinished).any(|host| call.member.is_online(*host));
         known.standing == SnapshotStanding::Taken && is_there
     };
-    let id = if let Some((id, _)) = state.snapshot_named(vm, name).filter(|(_, known)| is_usable(known)) {
-        id
-    } else {
-        let known = resolve::vm_by_id(&state, vm)?;
-        if known.reverting.is_some() {
-            return Err(refusals::of_state(&Refusal::Reverting(known.name.clone())));
-        }
-        let plan = take::planned(&call.member, &state, known, wanted)?;
-        room::check(call, &state, known, &plan, NewCopiesFor::Snapshot).await?;
-        take::take_now(call, vm, (name, SnapshotPurpose::Backup), wanted, None).await?
-    };
+    match state.snapshot_named(vm, name).filter(|(_, known)| is_usable(known)) {
+        Some((id, _)) => revert::completed(call, vm, name, "the snapshot").await.map(|()| id),
+        None => take_own(call, vm, (name, SnapshotPurpose::Backup), wanted).await,
+    }
+}
+
+/// Takes a new snapshot for Evenkeel's own use. Returns when its copies are complete.
+///
+/// # Errors
+/// No host has completed a copy.
+pub async fn take_own(
+    call: &Call,
+    vm: VmId,
+    (name, purpose): (&str, SnapshotPurpose),
+    wanted: Wanted,
+) -> Result<SnapshotId, ApiError> {
+    let state = call.state();
+    let known = resolve::vm_by_id(&state, vm)?;
+    if known.reverting.is_some() {
+        return Err(refusals::of_state(&Refusal::Reverting(known.name.clone())));
+    }
+    let plan = take::planned(&call.member, &state, known, wanted)?;
+    room::check(call, &state, known, &plan, NewCopiesFor::Snapshot).await?;
+    let id = take::take_now(call, vm, (name, purpose), wanted, None).await?;
     revert::completed(call, vm, name, "the snapshot").await.map(|()| id)
 }

@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 
 use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::Refusal;
+use ev_core::sites::SiteRefusal;
 
 /// The kind of a refusal; its text says the rest.
 #[must_use]
@@ -59,6 +60,7 @@ pub fn of_state(refusal: &Refusal) -> ApiError {
         | Refusal::NoSuchUser(_)
         | Refusal::NoCertificate
         | Refusal::NoSuchOtherPool(_)
+        | Refusal::Site(SiteRefusal::NoSuchSource(_) | SiteRefusal::NoSuchStandby(_))
         | Refusal::NoSuchSchedule(_)
         | Refusal::NoSuchAdminToken(_) => ErrorCode::NotFound,
         Refusal::DoneBefore { .. } => ErrorCode::DoneBefore,

@@ -31,7 +31,7 @@ const API_TOKEN_VALID_S_MAX: u64 = 3650 * 24 * 3600;
 const TOKEN_VALID_S_MAX: u64 = 7 * 24 * 3600;
 
 /// A token names the pool's authority. A renewal of the keys that is due would end the token, so it comes first.
-async fn lasting_fingerprint(call: &Call) -> Result<Fingerprint, ApiError> {
+pub async fn lasting_fingerprint(call: &Call) -> Result<Fingerprint, ApiError> {
     let own = call.clone();
     let renewal = async move { keys::renew_if_known_outside(&own.app, &own.member).await };
     // The pool tries again by itself, and raises an alert meanwhile.

@@ -267,7 +267,7 @@ fn boot_files(config: &VmConfig) -> Vec<(&'static str, &LibraryFile)> {
     ["kernel", "initrd"].into_iter().zip(std::iter::once(kernel).chain(initrd)).collect()
 }
 
-fn move_to_library(library: &Library, path: &Path, blake3: &str) -> io::Result<()> {
+pub fn move_to_library(library: &Library, path: &Path, blake3: &str) -> io::Result<()> {
     let (mut file, mut part) = (File::open(path)?, vec![0; PART_BYTES_MAX]);
     let mut incoming = library.receive(blake3).map_err(io::Error::other)?;
     while let length @ 1.. = file.read(&mut part)? {

@@ -22,6 +22,7 @@ use crate::app::App;
 use crate::between_hosts::{
     HASHED_BYTES_MAX, HashedPart, NewCopies, NewCopiesFor, Restore, SnapshotDisk, SnapshotInstant, SnapshotRoom,
 };
+use crate::between_sites::Measured;
 use crate::errors::{internal, refuse};
 use crate::ops::Call;
 use crate::ops::transfer::images;
@@ -42,6 +43,15 @@ pub async fn room(app: &App, vm: Uuid, copies: NewCopiesFor) -> Result<SnapshotR
             let message = format!("this host has no folder {}", folder.display());
             ApiError::new(ErrorCode::NotFound, message)
         })
+    };
+    tokio::task::spawn_blocking(look).await.map_err(|error| internal("looking at the storage", &error))?
+}
+
+pub async fn measure(app: Arc<App>, vm: Uuid) -> Result<Measured, ApiError> {
+    let look = move || {
+        app.storage.check().map_err(|away| ApiError::new(ErrorCode::Refused, away.to_string()))?;
+        needs::measure(&app.vm_state(VmId(vm)))
+            .ok_or_else(|| ApiError::new(ErrorCode::Refused, "its storage can't be measured"))
     };
     tokio::task::spawn_blocking(look).await.map_err(|error| internal("looking at the storage", &error))?
 }

@@ -13,6 +13,7 @@ use ev_core::vm::DiskConfig;
 use ev_storage::folder::of_vm;
 
 use crate::between_hosts::{NeededRoom, NewCopiesFor, SnapshotRoom};
+use crate::between_sites::Measured;
 use crate::pool::host_status::storage;
 use crate::stores::files;
 
@@ -94,6 +95,22 @@ pub fn look(folder: &Path, copies: NewCopiesFor) -> Option<SnapshotRoom> {
     let replicas = replicas(folder);
     let needs = new_copies(folder, &replicas, copies).into_iter().map(|copy| (copy.needed_bytes(), copy.folder));
     sum_up(folder, &replicas, needs)
+}
+
+/// Measures the VM with this folder, which need not exist.
+pub fn measure(folder: &Path) -> Option<Measured> {
+    let (all, replicas) = (folder.parent()?, replicas(folder));
+    let taken = |replica: &Replica| {
+        let file = replica.path.metadata().ok().filter(Metadata::is_file);
+        file.map_or(replica.size_bytes, |file| files::taken_bytes(&file).min(replica.size_bytes))
+    };
+    let room = storage(all)?;
+    Some(Measured {
+        has_folder: folder.try_exists().ok()?,
+        taken_bytes: replicas.iter().map(taken).sum(),
+        shares_blocks: share_blocks(all, all) && replicas.iter().all(|replica| replica.can_share_with(folder)),
+        spare_bytes: room.free_bytes.saturating_sub(room.reserve_bytes()),
+    })
 }
 
 /// The same for a backup whose disks take these bytes. It becomes a snapshot, and each replica gets a new file.
