@@ -30,6 +30,7 @@ pub mod schedules;
 pub mod scrub;
 pub mod scrub_copies;
 pub mod sensors;
+pub mod sites;
 pub mod snapshot_copies;
 pub mod snapshots;
 pub mod snmp;

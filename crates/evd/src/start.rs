@@ -210,6 +210,7 @@ fn tasks(app: &Arc<App>, member: &Arc<Member>, engine: pool::master::Engine, inb
     tasks.spawn(own_software::watch(app(), member()));
     tasks.spawn(snapshots::remove_deleted(app(), member()));
     tasks.spawn(snapshot_copies::fetch_lacking(app(), member()));
+    tasks.spawn(crate::background::sites::run(app(), member()));
     tasks.spawn(backups::sweep(app(), member()));
     tasks.spawn(paths::watch(member()));
     tasks.spawn(drives::watch(app(), member()));

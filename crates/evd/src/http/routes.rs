@@ -221,8 +221,15 @@ fn drills(routes: Routes) -> Routes {
 
 fn standby_sites(routes: Routes) -> Routes {
     routes
+        .on(async |call, ShowSites {}| Ok(sites::view::show(&call.state())))
         .on(async |call, AllowStandbySite { site, choice }| sites::allow(&call, site, &choice).await)
         .on(async |call, RevokeStandbySite { site }| sites::revoke(&call, site).await)
+        .on(async |call, AddSource { site, how }| sites::settings::add(&call, site, how).await)
+        .on(async |call, ChangeSource { site, how }| sites::settings::set(&call, site, how).await)
+        .on(async |call, RemoveSource { site }| sites::settings::remove(&call, site).await)
+        .on(async |call, HandOverToSite { how }| sites::failover::hand_over(&call, how).await)
+        .on(async |call, StartCopies { how }| sites::failover::start(&call, how).await)
+        .on(async |call, YieldToSite { vm }| sites::failover::give_way(&call, &vm).await)
         .on(async |call, ShowCatalog {}| sites::serve::catalog(&call))
         .on(async |call, MeasureCatalog {}| sites::serve::measure(&call).await)
         .on(async |call, ReportCopies { report }| sites::serve::note(&call, report).await)

@@ -3,7 +3,14 @@
 //! The source makes tokens here, and answers in `serve`. The standby's pool master checks `settings`, and pays each source a
 //! `visit`. The host of a copy fetches each `round`. `failover` moves a VM in either direction.
 
+pub mod failover;
+pub mod link;
+pub mod round;
 pub mod serve;
+pub mod settings;
+pub mod steps;
+pub mod view;
+pub mod visit;
 
 use std::time::Duration;
 

@@ -1,0 +1,149 @@
+//! Begins the work for other sites: visits and the steps of failovers on the pool master, and rounds on each host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ev_core::ids::VmId;
+use ev_core::pool::{Author, PoolState};
+use ev_core::sites::{self, Round};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::{AbortHandle, JoinSet};
+
+use crate::app::App;
+use crate::host::clock::unix_ms_now;
+use crate::ops::Call;
+use crate::ops::sites::link::Pace;
+use crate::ops::sites::{note_trouble, round, steps, visit};
+use crate::pool::member::Member;
+
+/// Between two looks for due work, unless the pool state changes.
+const INTERVAL: Duration = Duration::from_secs(1);
+const VISIT_INTERVAL: Duration = Duration::from_secs(5);
+/// Pause after a failure. For a round it grows with each failure in a row, because each attempt can cost a snapshot.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The rounds that this host runs at once. Others wait.
+static ROUNDS: Semaphore = Semaphore::const_new(8);
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Work {
+    Visits(String),
+    Steps(VmId),
+    Rounds(VmId),
+}
+
+/// Runs until the task is ended.
+pub async fn run(app: Arc<App>, member: Arc<Member>) {
+    let call = Call::of_master(app, Arc::clone(&member), Author::Pool);
+    let own = Call { by: Author::Member(member.host), ..call.clone() };
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<Work, AbortHandle>::new());
+    let (mut states, pace) = (member.states(), Pace::default());
+    loop {
+        let _ = tokio::time::timeout(INTERVAL, states.changed()).await;
+        while tasks.try_join_next().is_some() {}
+        running.retain(|_, task| !task.is_finished());
+        for work in wanted(&member, &member.state()) {
+            running.entry(work.clone()).or_insert_with(|| match work {
+                Work::Visits(site) => tasks.spawn(visits(call.clone(), site)),
+                Work::Steps(vm) => tasks.spawn(take_steps(call.clone(), vm)),
+                Work::Rounds(vm) => tasks.spawn(rounds(own.clone(), vm, pace.clone())),
+            });
+        }
+    }
+}
+
+fn leads(member: &Member) -> bool {
+    member.is_master() && member.node.is_up_to_date()
+}
+
+fn is_here(member: &Member, state: &PoolState, vm: VmId) -> bool {
+    state.vms.get(&vm).is_some_and(|vm| vm.hosts.contains(&member.host))
+        && member.node.is_up_to_date()
+        && !state.is_at_rest(member.host)
+}
+
+fn wanted(member: &Member, state: &PoolState) -> BTreeSet<Work> {
+    let vms = || state.sites.custody.keys().copied();
+    let mut all: BTreeSet<Work> = vms().filter(|vm| is_here(member, state, *vm)).map(Work::Rounds).collect();
+    if leads(member) {
+        all.extend(state.sites.sources.keys().cloned().map(Work::Visits));
+        all.extend(vms().filter(|vm| sites::next_step(state, *vm).is_some()).map(Work::Steps));
+    }
+    all
+}
+
+async fn visits(call: Call, site: String) {
+    // The source learns of a new state or role at once.
+    let news = |state: &PoolState| {
+        let of_vms = state
+            .sites
+            .custody
+            .keys()
+            .map(|vm| (state.role_of(*vm), state.newest_received(*vm).map(|(one, _)| one.id)));
+        (of_vms.collect::<Vec<_>>(), state.source_site(&site).ok().map(|source| source.pulling.clone()))
+    };
+    while leads(&call.member) && call.state().sites.sources.contains_key(&site) {
+        let told = news(&call.state());
+        if let Err(error) = Box::pin(visit::pay(&call, &site)).await {
+            tracing::debug!(site, %error, "could not note a visit to the other site; will retry");
+        }
+        let _ = tokio::time::timeout(VISIT_INTERVAL, call.member.states().wait_for(|state| news(state) != told)).await;
+    }
+}
+
+async fn take_steps(call: Call, vm: VmId) {
+    while leads(&call.member) {
+        let state = call.state();
+        let Some(step) = sites::next_step(&state, vm) else { return };
+        if let Err(error) = Box::pin(steps::take(&call, vm, step.clone())).await
+            && sites::next_step(&call.state(), vm).as_ref() == Some(&step)
+        {
+            note_trouble(&call, vm, state.sites.custody[&vm].round, &error).await;
+        }
+        let has_changed = |state: &Arc<PoolState>| sites::next_step(state, vm).as_ref() != Some(&step);
+        let _ = tokio::time::timeout(RETRY_PAUSE, call.member.states().wait_for(has_changed)).await;
+    }
+}
+
+fn due(call: &Call, vm: VmId) -> Option<Round> {
+    let (state, member) = (call.state(), &call.member);
+    sites::receiving_host(&state, vm, |host| member.is_online(host)).filter(|host| *host == member.host)?;
+    sites::due_round(&state, vm, member.host, unix_ms_now())
+}
+
+async fn rounds(call: Call, vm: VmId, pace: Pace) {
+    let mut failures = 0;
+    while is_here(&call.member, &call.state(), vm) {
+        let turn = if due(&call, vm).is_some() { Some(ROUNDS.acquire().await) } else { None };
+        let (number, role) = call.state().sites.custody.get(&vm).map(|custody| (custody.round, custody.role)).unzip();
+        let (own, pace, runtime, (done, outcome)) = (call.clone(), pace.clone(), Handle::current(), oneshot::channel());
+        // Storage can hang, and the runtime would wait for its own threads when evd ends.
+        let work = move || {
+            let _entered = runtime.enter();
+            let fetch = |due: Round| round::fetch(&own, &due, &pace, &|| done.is_closed());
+            let outcome = round::settle(&own, vm).and_then(|()| due(&own, vm).map_or(Ok(()), fetch));
+            let _ = done.send(outcome);
+        };
+        if let Err(error) = std::thread::Builder::new().name("round".to_owned()).spawn(work) {
+            tracing::warn!(%vm, %error, "could not begin a round: check the limits on threads");
+        }
+        failures = match outcome.await {
+            Ok(Ok(())) => 0,
+            Ok(Err(error)) => {
+                note_trouble(&call, vm, number.unwrap_or_default(), &error).await;
+                failures + 1
+            }
+            Err(_) => failures + 1,
+        };
+        drop(turn);
+        let pause = (RETRY_PAUSE * failures).clamp(INTERVAL, RETRY_PAUSE_MAX);
+        let _ = tokio::time::timeout(
+            pause,
+            call.member.states().wait_for(|state| role.is_some_and(|role| role != state.role_of(vm))),
+        )
+        .await;
+    }
+}

@@ -1,0 +1,65 @@
+//! Carries out one step of a hand-over, or of a start from a copy.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use ev_api::ApiError;
+use ev_core::ids::{HostId, VmId};
+use ev_core::pool::Command;
+use ev_core::sites::{CustodyChange, Step};
+
+use super::{change_vm, failed};
+use crate::ops::snapshots::revert::{self, OfHosts};
+use crate::ops::{Call, resolve};
+
+/// How long a host may take to act on a new record.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(20);
+/// Between two looks at its report.
+const LOOK: Duration = Duration::from_millis(50);
+
+pub async fn take(call: &Call, vm: VmId, step: Step) -> Result<(), ApiError> {
+    let name = resolve::vm_by_id(&call.state(), vm)?.name.clone();
+    let older = |error: ApiError| {
+        error.hint(format!(
+            "if this state is damaged, choose an older one: ev standby-start {name} --other-site-is-off --snapshot NAME"
+        ))
+    };
+    match step {
+        Step::Change(change) => change_vm(call, vm, change).await,
+        Step::KeepOwnData { name: snapshot } => {
+            let hint = format!(
+                "if the data that it last had on this site is not needed: ev standby-start {name} --give-up-present"
+            );
+            revert::keep_present(call, vm, &snapshot).await.map_err(|error| error.hint(hint))
+        }
+        Step::BeginRevert { id, host, change } => {
+            wait_for_record(call, vm, host).await?;
+            outcome(revert::prepare(call, vm, Some(id), &BTreeSet::from([host])).await).map_err(older)?;
+            revert::check_copy(call, id, &BTreeSet::from([host])).await.map_err(older)?;
+            call.propose(Command::Snapshot { id, change }).await.map(drop)
+        }
+        Step::Replace { id, host, at } => {
+            outcome(revert::replace(call, vm, id, at, &BTreeSet::from([host])).await).map_err(older)?;
+            change_vm(call, vm, CustodyChange::Own { id, host, at }).await
+        }
+    }
+}
+
+fn outcome(of_hosts: OfHosts) -> Result<(), ApiError> {
+    of_hosts.into_values().next().unwrap_or_else(|| Err(failed("the host of the copy has left the pool")))
+}
+
+/// An Availability Manager ignores new disks and sizes while the disks go back to a snapshot.
+async fn wait_for_record(call: &Call, vm: VmId, host: HostId) -> Result<(), ApiError> {
+    let (state, begun) = (call.state(), Instant::now());
+    let generation = resolve::vm_by_id(&state, vm)?.authority.generation;
+    while call.member.live.reports_of(vm).get(&host).is_none_or(|report| report.generation < generation) {
+        if begun.elapsed() >= RECORD_TIMEOUT {
+            return Err(
+                failed(format!("{} does not report on the VM", state.member_name(host))).hint("see ev alert-list")
+            );
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+    Ok(())
+}
