@@ -15,11 +15,13 @@ mod roles;
 mod schedules;
 mod settings;
 mod setup;
+mod sites;
 mod snapshots;
 mod storages;
 mod support;
 mod values;
 mod vms;
+mod wait;
 
 use std::path::PathBuf;
 
@@ -41,11 +43,13 @@ pub use roles::{RoleArgs, TokenArgs};
 pub use schedules::{ScheduleArgs, ScheduleCommand};
 pub use settings::{SettingsArgs, Toggle};
 pub use setup::SetupArgs;
+pub use sites::{ChoiceArgs, SiteCommand, SourceArgs, StartArgs};
 pub use snapshots::SnapshotCommand;
 pub use storages::StorageCommand;
 pub use support::SupportCommand;
 pub use values::{NewSize, api_address};
 pub use vms::{BootArgs, Hardware, PowerArgs, VmCreateArgs, VmImportArgs, VmMoveArgs, VmSetArgs};
+pub use wait::Wait;
 
 /// Keeps virtual machines running when a disk, a network path or a whole host fails.
 #[derive(Debug, Parser)]
@@ -134,6 +138,8 @@ pub enum Command {
     PoolRenewKeys,
     #[command(flatten)]
     OtherPool(OtherPoolCommand),
+    #[command(flatten)]
+    Site(SiteCommand),
     /// Sign in to a pool from this machine, for use without a local evd
     #[command(after_help = "Examples:
   ev login --invitation            (asks for the invitation and a new password)
@@ -584,17 +590,6 @@ since the repair stay as they are. The second command copies the old blocks to t
     /// Write the man pages of all commands into a folder
     #[command(after_help = "Example:\n  ev man-pages /usr/local/share/man/man1 && man ev-vm-protect")]
     ManPages { folder: PathBuf },
-}
-
-/// Waiting for the end.
-#[derive(Debug, Clone, Copy, Args)]
-pub struct Wait {
-    /// Wait until it is done, showing progress
-    #[arg(long)]
-    pub wait: bool,
-    /// Give up waiting after this many seconds (exit code 5)
-    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-    pub timeout: u64,
 }
 
 #[cfg(test)]

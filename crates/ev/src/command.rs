@@ -33,6 +33,8 @@ mod running;
 mod schedule;
 mod second_factor;
 mod setup;
+mod site;
+mod site_list;
 mod snapshot;
 mod snmp;
 mod stats;
@@ -153,6 +155,7 @@ async fn dispatch_access(client: &Client, format: Format, command: Command) -> R
         Command::AuditList { newest } => audit::list(client, format, newest).await,
         Command::Drill(command) => drill::run(client, format, command).await,
         Command::AuditVerify => audit::verify(client, format).await,
+        Command::Site(command) => site::run(client, format, command).await,
         Command::OtherPool(command) => other_pool::run(client, format, command).await,
         Command::TokenCreate(arguments) => pool::token_create(client, format, arguments).await,
         Command::TokenList => pool::token_list(client, format).await,

@@ -9,7 +9,7 @@ use clap::{Command, CommandFactory, FromArgMatches};
 use crate::args::Arguments;
 
 /// The heading of each group, and its commands in their order.
-const GROUPS: [(&str, &str); 15] = [
+const GROUPS: [(&str, &str); 16] = [
     (
         "Everyday",
         "pool-show top alert-list vm-list vm-show vm-create vm-import vm-protect vm-start vm-shutdown vm-console vm-keys \
@@ -32,6 +32,11 @@ const GROUPS: [(&str, &str); 15] = [
          backup-restore-all backup-restore-settings backup-verify backup-delete \
          backup-undelete backup-set backup-target-list backup-target-add backup-key-confirm backup-key-replace backup-target-set \
          backup-target-confirm backup-target-undo backup-target-remove",
+    ),
+    (
+        "Standby sites",
+        "standby-list standby-token standby-add standby-set standby-hand-over standby-start standby-yield standby-remove \
+         standby-revoke",
     ),
     ("Schedules", "schedule-list schedule-add schedule-set schedule-run schedule-remove"),
     ("Drills", "drill drill-list drill-show"),

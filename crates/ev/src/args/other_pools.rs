@@ -38,6 +38,6 @@ the console finds it while one of them is down. People sign in there with the na
     },
 }
 
-fn address(text: &str) -> Result<SocketAddr, String> {
+pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
     api_address(text).ok_or_else(|| "give an IP address, with :PORT if it is not the usual one".to_owned())
 }

@@ -76,6 +76,15 @@ pub struct ScheduleArgs {
     /// The time zone, such as Europe/Berlin
     #[arg(long, value_name = "ZONE", alias = "timezone")]
     pub time_zone: Option<String>,
+    #[command(flatten)]
+    pub keep: KeepArgs,
+    /// Take snapshots or backups without freezing the guest's file systems
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    pub no_freeze: Option<bool>,
+}
+
+#[derive(Debug, Args)]
+pub struct KeepArgs {
     /// Keep the newest N copies
     #[arg(long, value_name = "N")]
     pub keep_last: Option<u16>,
@@ -91,7 +100,4 @@ pub struct ScheduleArgs {
     /// Keep one copy for each of N months
     #[arg(long, value_name = "N")]
     pub keep_monthly: Option<u16>,
-    /// Take snapshots or backups without freezing the guest's file systems
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    pub no_freeze: Option<bool>,
 }

@@ -39,6 +39,16 @@ mod tests {
     }
 
     #[test]
+    fn speeds_of_links() {
+        use ev_api::typed::link_rate;
+        for text in ["20Mbit", " 20 Mbit/s", "20mbps", "20Mb", "20000kbit"] {
+            assert_eq!(link_rate(text), Ok(2_500_000), "{text}");
+        }
+        assert_eq!(["2M", "2 MB/s", "0"].map(|text| link_rate(text).unwrap()), [2 << 20, 2 << 20, 0]);
+        assert!(["", "fast", "bit", "-1Mbit"].iter().all(|text| link_rate(text).is_err()));
+    }
+
+    #[test]
     fn intervals() {
         assert_eq!(interval("0"), Ok(0));
         assert_eq!(interval("90s"), Ok(90));

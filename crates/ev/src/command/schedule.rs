@@ -46,11 +46,11 @@ fn request(work: Option<String>, given: ScheduleArgs) -> ScheduleSettings {
         at: given.at,
         on: given.on,
         time_zone: given.time_zone,
-        keep_last: given.keep_last,
-        keep_hourly: given.keep_hourly,
-        keep_daily: given.keep_daily,
-        keep_weekly: given.keep_weekly,
-        keep_monthly: given.keep_monthly,
+        keep_last: given.keep.keep_last,
+        keep_hourly: given.keep.keep_hourly,
+        keep_daily: given.keep.keep_daily,
+        keep_weekly: given.keep.keep_weekly,
+        keep_monthly: given.keep.keep_monthly,
     }
 }
 
