@@ -32,4 +32,5 @@ export const BACKUP_TABS = [
   ["targets", "Targets"],
   ["schedules", "Schedules"],
   ["drills", "Drills"],
+  ["standby", "Standby site"],
 ] as const;

@@ -1,9 +1,10 @@
-<!-- The backups of all VMs, their targets, the schedules and the drills. -->
+<!-- The backups of all VMs, their targets, the schedules, the drills and the standby site. -->
 <script lang="ts">
   import BackupList from "../parts/BackupList.svelte";
   import BackupTargets from "../parts/BackupTargets.svelte";
   import Schedules from "../parts/Schedules.svelte";
   import Drills from "../parts/Drills.svelte";
+  import Sites from "../parts/Sites.svelte";
   import Tabs from "../parts/Tabs.svelte";
   import { BACKUP_TABS } from "../places";
   import { lacks } from "../rights";
@@ -23,6 +24,8 @@
     <Schedules />
   {:else if tab === "drills"}
     <Drills />
+  {:else if tab === "standby"}
+    <Sites />
   {:else}
     <BackupList />
   {/if}
