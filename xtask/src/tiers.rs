@@ -63,7 +63,7 @@ pub const DECISIONS: [&str; 4] = ["ev-types", "ev-engines", "ev-core", "ev-sim"]
 
 /// Selects the scenarios that run only with `--long`. Some have as many VMs as the machine can bear, and measure what the product
 /// costs. Some install the packages, and some take many snapshots or backups.
-const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|installer|packages|power|setup|small_machines|upgrades|usb|week)::|each_of_twenty_snapshots|^backups::(series|database|distance)::/)";
+const LONG: &str = "binary(scenarios) & test(/^(bridges|busy|installer|packages|power|setup|small_machines|upgrades|usb|week)::|each_of_twenty_snapshots|^standby_site::series::|^backups::(series|database|distance)::/)";
 
 /// Other tests that take long or only measure. They run only with `--all`.
 const SLOW_TESTS: [&str; 43] = [

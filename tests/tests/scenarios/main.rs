@@ -62,6 +62,7 @@ mod setup;
 mod sites;
 mod small_machines;
 mod snapshots;
+mod standby_site;
 mod storages;
 mod tpm;
 mod typing;
