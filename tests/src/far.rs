@@ -21,6 +21,8 @@ pub struct Far {
 }
 
 impl Far {
+    pub(crate) const ALL: &str = "0.0.0.0/0";
+
     /// # Panics
     /// If the machine is off, or its kernel can't redirect connections.
     pub fn by(lab: &Lab, server: &str, delay: Duration) -> Self {
@@ -35,6 +37,11 @@ impl Far {
     /// # Panics
     /// As [`Self::by`].
     pub fn at_port(lab: &Lab, server: &str, port: u16, delay: Duration) -> Self {
+        Self::for_clients(lab, Self::ALL, (server, port), delay)
+    }
+
+    /// The same for the clients with one address, or in one network.
+    pub(crate) fn for_clients(lab: &Lab, clients: &str, (server, port): (&str, u16), delay: Duration) -> Self {
         let node = lab.plan().node(server).expect("a machine of the lab");
         let address = node.address(Network::Management).expect("it has an address");
         let far = Self { namespace: lab.plan().namespace(node), is_over: Arc::default() };
@@ -45,7 +52,7 @@ impl Far {
         });
         let rules = format!(
             "add table ip far; add chain ip far in {{ type nat hook prerouting priority 0; }}; \
-             add rule ip far in tcp dport {port} redirect to {RELAY_PORT}"
+             add rule ip far in ip saddr {clients} tcp dport {port} redirect to {RELAY_PORT}"
         );
         assert!(far.nft(&rules), "the connections are redirected");
         far

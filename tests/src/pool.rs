@@ -82,7 +82,7 @@ impl<'a> Pool<'a> {
         for server in self.machines("q") {
             self.add_quorum_server(&server);
         }
-        self.wait_for_voters();
+        self.wait_for_voters(self.lab.plan().nodes.len() - 1);
     }
 
     /// The names of machines that have this letter and a number.
@@ -113,9 +113,8 @@ impl<'a> Pool<'a> {
         })
     }
 
-    fn wait_for_voters(&self) {
+    pub(crate) fn wait_for_voters(&self, members: usize) {
         // One more vote than an odd number would not help, so one member only learns then.
-        let members = self.lab.plan().nodes.len() - 1;
         let wanted = members - usize::from(members.is_multiple_of(2));
         eventually("all members to vote", START_LIMIT, || {
             let view: PoolView = self.try_json("h1", &["pool-show"]).map_err(|failure| failure.to_string())?;

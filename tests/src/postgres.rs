@@ -1,5 +1,6 @@
 //! A client of the database in the Debian guest.
 
+use std::process::Command;
 use std::time::Duration;
 
 use ev_lab::Lab;
@@ -64,6 +65,22 @@ impl Postgres {
     pub fn delete(&mut self, number: i64) -> Result<(), ClientError> {
         self.client.execute("DELETE FROM row WHERE number = $1", &[&number])?;
         Ok(())
+    }
+
+    /// The number of transactions that have written so far.
+    pub fn transactions(&mut self) -> Result<f64, ClientError> {
+        Ok(self.client.query_one("SELECT txid_current()::float8", &[])?.get(0))
+    }
+
+    /// pgbench on the client's machine.
+    ///
+    /// # Panics
+    /// If that machine is off.
+    pub fn pgbench(lab: &Lab, arguments: &[&str]) -> Command {
+        let mut command = lab.command("client", "pgbench").expect("a lab has a client");
+        command.args(["--host", DebianGuest::ADDRESS, "--username", Self::USER]).args(arguments);
+        command.arg(Self::DATABASE).env("PGPASSWORD", Self::PASSWORD);
+        command
     }
 
     /// Has the database write what it only has in its log.

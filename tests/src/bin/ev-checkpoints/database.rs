@@ -1,7 +1,7 @@
 //! PostgreSQL's speed at Level 3. A transaction of pgbench has seven round trips, and each waits for a checkpoint.
 
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use ev_tests::{DebianGuest, Pool, Postgres, System, TestLab, eventually, in_client};
@@ -40,7 +40,7 @@ pub fn figures(lab: &TestLab, pool: Pool<'_>, is_quick: bool) -> Vec<(&'static s
     arguments.extend(["--vcpus", "2"].map(str::to_owned));
     let system = System::unprotected(lab, pool, "db01", &arguments);
     in_client(lab, || eventually("the database", BOOT_LIMIT, Postgres::connect));
-    let filled = pgbench(lab, &["--initialize", "--scale", SCALE]).output().expect("pgbench starts");
+    let filled = Postgres::pgbench(lab, &["--initialize", "--scale", SCALE]).output().expect("pgbench starts");
     assert!(filled.status.success(), "pgbench: {}", String::from_utf8_lossy(&filled.stderr));
     let vm = Vm::of(&system);
     let turns = Turns::take(&system, || measure(lab, &vm, is_quick));
@@ -76,8 +76,11 @@ fn run(lab: &TestLab, vm: &Vm<'_>, clients: u32, time: Duration) -> Run {
     let done = in_client(lab, || Postgres::connect()?.checkpoint());
     done.unwrap_or_else(|error| panic!("the database made no checkpoint: {error}"));
     let arguments = ["--client", &clients.to_string(), "--jobs", "1", "--time", RUN_MAX_S, "--progress", "1"];
-    let mut child =
-        pgbench(lab, &arguments).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("pgbench starts");
+    let mut child = Postgres::pgbench(lab, &arguments)
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("pgbench starts");
     let lines = BufReader::new(child.stderr.take().expect("it is piped")).lines().map_while(Result::ok);
     let mut totals = totals(lines);
     let start = totals.find(|total| total.transactions >= f64::from(WARM_UP * clients));
@@ -111,12 +114,4 @@ fn totals(lines: impl Iterator<Item = String>) -> impl Iterator<Item = Total> {
         let transactions = last.map_or(0.0, |last| last.transactions + per_s * (seconds - last.seconds));
         Some(*last.insert(Total { seconds, transactions }))
     })
-}
-
-/// From the client's machine.
-fn pgbench(lab: &TestLab, arguments: &[&str]) -> Command {
-    let mut command = lab.command("client", "pgbench").expect("a lab has a client");
-    command.args(["--host", DebianGuest::ADDRESS, "--username", Postgres::USER]).args(arguments);
-    command.arg(Postgres::DATABASE).env("PGPASSWORD", Postgres::PASSWORD);
-    command
 }
