@@ -36,7 +36,7 @@ const OF_GUESTS: [&str; 11] = [
     "zstd",
 ];
 /// Packages that only tests and benchmarks use.
-const OF_TESTS: [&str; 16] = [
+const OF_TESTS: [&str; 17] = [
     "apt-utils",
     "bzip2",
     "chromium",
@@ -47,6 +47,7 @@ const OF_TESTS: [&str; 16] = [
     "openssl",
     "ovmf",
     "python3-aiosmtpd",
+    "rsync",
     "swtpm",
     "openssh-client",
     "systemd",

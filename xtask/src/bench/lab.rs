@@ -16,7 +16,16 @@ pub fn build() -> Result<()> {
 /// Builds the product, and all programs that measure it.
 pub fn build_programs() -> Result<()> {
     super::build()
-        .programs(&["ev-checkpoints", "ev-failover", "ev-guest-speed", "ev-lab", "ev-moves", "ev-peers", "ev-watched"])
+        .programs(&[
+            "ev-checkpoints",
+            "ev-failover",
+            "ev-guest-speed",
+            "ev-lab",
+            "ev-moves",
+            "ev-peers",
+            "ev-standby",
+            "ev-watched",
+        ])
         .map(drop)
 }
 

@@ -15,6 +15,7 @@ mod moves;
 mod peers;
 mod servers;
 mod snapshot;
+mod standby;
 mod watched;
 
 use std::sync::OnceLock;
@@ -124,6 +125,17 @@ pub enum Bench {
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// A database's copy on a standby site, beside rsync: bytes, age, the guest's speed, and the time for a start
+    Standby {
+        /// Seconds between two rounds
+        #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(30..=300))]
+        every: u64,
+        /// Compare the round with this number with round 10 instead. Each takes at least five seconds
+        #[arg(long, conflicts_with = "every", value_parser = clap::value_parser!(u64).range(10..))]
+        rounds: Option<u64>,
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
     /// What the partner's return costs after it was away: only what changed meanwhile
     DeltaCopy {
         #[arg(long, value_enum, default_value_t = Output::Table)]
@@ -188,6 +200,7 @@ pub fn run(bench: &Bench, build: Build) -> Result<()> {
             mirror::run(*output, peer, case, if *quick { mirror::QUICK_ROUNDS } else { *rounds })
         }
         Bench::Backup { output } => backup::run(*output),
+        Bench::Standby { every, rounds, output } => standby::run(*every, *rounds, *output),
         Bench::Snapshot { output } => snapshot::run(*output),
         Bench::Watched { rounds, output } => watched::run(*rounds, *output),
         Bench::Api { hosts, vms, output } => busy_pool::measure(

@@ -1,0 +1,35 @@
+//! Measures a standby site, and prints one JSON object. `cargo xtask bench standby` runs this program.
+
+mod database;
+mod rsync;
+mod series;
+mod states;
+
+use std::collections::BTreeMap;
+
+use ev_tests::TestLab;
+
+const API_PORT: u16 = 7411;
+
+type Figures = BTreeMap<&'static str, f64>;
+
+fn median(mut values: Vec<f64>) -> f64 {
+    values.sort_by(f64::total_cmp);
+    values[values.len() / 2]
+}
+
+#[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
+fn number(count: u64) -> f64 {
+    count as f64
+}
+
+fn main() {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    TestLab::remove_all_at_ctrl_c();
+    let figures = match (arguments.first().map(String::as_str), arguments.get(1).and_then(|text| text.parse().ok())) {
+        (Some("every"), Some(seconds)) => database::measure(seconds),
+        (Some("rounds"), Some(rounds)) => series::measure(rounds),
+        _ => panic!("usage: ev-standby every SECONDS | rounds NUMBER"),
+    };
+    println!("{}", serde_json::json!(figures));
+}
