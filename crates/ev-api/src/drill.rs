@@ -100,7 +100,7 @@ pub struct DrillVm {
     pub name: String,
     /// Absent: the VM was deleted before the first test.
     pub level: Option<u8>,
-    /// Its backup has booted. At Level 3, its takeover and its return have worked too.
+    /// Its backup or copy has booted. At Level 3, its takeover and its return have worked too.
     pub proved: bool,
     /// Of the takeover and the return together. Below Level 3 it is `skipped`: a drill restarts no VM.
     pub takeover: DrillVerdict,
@@ -108,6 +108,9 @@ pub struct DrillVm {
     pub takeover_note: String,
     /// Absent: the drill has tried no backup.
     pub backup: Option<DrillBackup>,
+    /// The state that it has cloned instead, if the VM belongs to another site.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copy: Option<DrillCopy>,
     pub restore: DrillVerdict,
     pub boot: DrillVerdict,
     /// The reason for these two verdicts.
@@ -119,6 +122,13 @@ pub struct DrillVm {
 pub struct DrillBackup {
     pub id: String,
     pub target: String,
+    pub taken: Timestamp,
+}
+
+/// The state of a copy that a drill has tried.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DrillCopy {
+    pub snapshot: String,
     pub taken: Timestamp,
 }
 

@@ -121,6 +121,8 @@ pub struct RecoveryView {
     pub boot_proof: BootProof,
     /// The end of the last drill in which one of its backups has booted.
     pub last_proven_boot: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "crate::site::VmSitesView::is_empty")]
+    pub sites: crate::site::VmSitesView,
 }
 
 impl From<forecast::Fate> for Fate {

@@ -72,6 +72,8 @@ pub struct StandbySiteView {
     pub choice: VmChoice,
     /// Absent: it has not used its token yet.
     pub every_s: Option<u64>,
+    /// Its last request. Absent: none has reached this host since it started.
+    pub heard: Option<Timestamp>,
     /// As it has last reported them.
     pub copies: Vec<StandbyCopyView>,
 }
@@ -80,6 +82,7 @@ pub struct StandbySiteView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StandbyCopyView {
     pub vm: String,
+    pub site: String,
     pub state: CopyState,
     /// The instant of its newest state.
     pub taken: Option<Timestamp>,
@@ -97,6 +100,12 @@ pub struct SourceView {
     pub networks: BTreeMap<String, String>,
     /// The rules of the retention, in words.
     pub keeps: String,
+    pub keep_last: u16,
+    pub keep_hourly: u16,
+    pub keep_daily: u16,
+    pub keep_weekly: u16,
+    pub keep_monthly: u16,
+    pub from_backups: Option<String>,
     /// Why it does not answer. Absent: it does.
     pub trouble: Option<String>,
 }
@@ -119,6 +128,28 @@ pub struct SiteVmView {
     pub last_round: Option<RoundView>,
 }
 
+/// One VM on all sites.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VmSitesView {
+    /// Absent: the VM belongs to this site, and no other one claims it.
+    pub here: Option<Box<SiteVmView>>,
+    /// Its copies on standby sites, the newest first.
+    pub copies: Vec<StandbyCopyView>,
+}
+
+impl VmSitesView {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// This site may not run the VM.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.here.as_ref().is_some_and(|here| here.state.is_copy())
+    }
+}
+
 /// The state of a VM between two sites.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
@@ -138,6 +169,14 @@ pub enum CopyState {
     Owner,
     /// Both sites may run it, and a person must choose.
     Conflict,
+}
+
+impl CopyState {
+    /// That site may not run the VM.
+    #[must_use]
+    pub fn is_copy(self) -> bool {
+        !matches!(self, Self::Owner | Self::Conflict | Self::Leaving)
+    }
 }
 
 /// The cost of the attempt that has completed a round.

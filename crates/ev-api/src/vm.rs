@@ -304,6 +304,8 @@ pub struct VmView {
     /// The end of the last drill in which one of its backups has booted.
     #[serde(default)]
     pub last_proven_boot: Option<jiff::Timestamp>,
+    #[serde(default, skip_serializing_if = "crate::site::VmSitesView::is_empty")]
+    pub sites: crate::site::VmSitesView,
     /// What a person has written about it.
     #[serde(default)]
     pub note: String,

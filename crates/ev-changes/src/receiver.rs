@@ -50,9 +50,9 @@ pub struct Counts {
 pub enum Error {
     #[error("{0}")]
     Link(io::Error),
-    #[error("the other site can't read its snapshot: {0}")]
+    #[error("the sending host can't read its snapshot: {0}")]
     Sender(String),
-    #[error("the other site has sent damaged data")]
+    #[error("damaged data has arrived")]
     Damaged,
     #[error("the copy can't be written: {0}")]
     Storage(#[from] io::Error),

@@ -2,6 +2,7 @@
 
 mod actions;
 mod backup;
+mod copy;
 mod engine;
 mod happened;
 mod paths;
@@ -14,7 +15,7 @@ pub use actions::{Action, Answer, Ending, Facts, Guest, OwnHost};
 use derive_more::Display;
 pub use engine::Drill;
 pub use happened::{Fault, Happened, Skip};
-pub use result::{ChosenVm, DrillResult, Findings, TestedBackup, read_summary, summary};
+pub use result::{ChosenVm, DrillResult, Findings, TestedBackup, TestedCopy, read_summary, summary};
 use serde::{Deserialize, Serialize};
 
 use crate::authority::Power;
@@ -45,6 +46,9 @@ pub enum Promise {
     Return(VmId),
     Restore(VmId),
     Boot(VmId),
+    /// These two replace the tests of a backup if the VM belongs to another site.
+    CloneCopy(VmId),
+    BootCopy(VmId),
 }
 
 /// The result of one test.
@@ -58,10 +62,21 @@ pub enum Verdict {
 }
 
 impl Promise {
+    /// The test that makes a test guest's disks, and their boot.
+    #[must_use]
+    pub fn of_disks(vm: VmId, is_copy: bool) -> [Self; 2] {
+        if is_copy { [Self::CloneCopy(vm), Self::BootCopy(vm)] } else { [Self::Restore(vm), Self::Boot(vm)] }
+    }
+
     #[must_use]
     pub fn vm(&self) -> Option<VmId> {
         match self {
-            Self::Takeover(vm) | Self::Return(vm) | Self::Restore(vm) | Self::Boot(vm) => Some(*vm),
+            Self::Takeover(vm)
+            | Self::Return(vm)
+            | Self::Restore(vm)
+            | Self::Boot(vm)
+            | Self::CloneCopy(vm)
+            | Self::BootCopy(vm) => Some(*vm),
             Self::Quorum(_) | Self::Link { .. } | Self::Receiver(_) => None,
         }
     }
@@ -79,6 +94,8 @@ impl Promise {
             Self::Return(_) => format!("return of {vm}"),
             Self::Restore(_) => format!("restore of {vm}"),
             Self::Boot(_) => format!("boot of the backup of {vm}"),
+            Self::CloneCopy(_) => format!("clone of the copy of {vm}"),
+            Self::BootCopy(_) => format!("boot of the copy of {vm}"),
         }
     }
 
@@ -92,6 +109,8 @@ impl Promise {
             Self::Return(_) => "the guest returns to its host, and is protected at Level 3 again",
             Self::Restore(_) => "all disks of the newest backup can be read from the target",
             Self::Boot(_) => "a guest without a network boots from the restored disks",
+            Self::CloneCopy(_) => "all disks of the newest state can be cloned",
+            Self::BootCopy(_) => "a guest without a network boots from the cloned disks",
         }
         .to_owned()
     }
@@ -112,10 +131,10 @@ pub fn promises(state: &PoolState, vms: &BTreeSet<VmId>) -> Vec<Promise> {
     let mut vms: Vec<&Vm> = vms.iter().filter_map(|vm| state.vms.get(vm)).collect();
     vms.sort_by(|one, other| one.name.cmp(&other.name));
     // Restores take long. The pauses come first, at the time that the person has chosen.
-    for vm in vms.iter().filter(|vm| vm.level == Level::System) {
+    for vm in vms.iter().filter(|vm| vm.level == Level::System && state.owns(vm.id)) {
         all.extend([Promise::Takeover(vm.id), Promise::Return(vm.id)]);
     }
-    all.extend(vms.iter().flat_map(|vm| [Promise::Restore(vm.id), Promise::Boot(vm.id)]));
+    all.extend(vms.iter().flat_map(|vm| Promise::of_disks(vm.id, !state.owns(vm.id))));
     all
 }
 
@@ -134,6 +153,10 @@ pub fn limits(state: &PoolState, promises: &[Promise]) -> Vec<String> {
         (has_restarts, "A drill does not test the restart of a VM at Level 1 or 2 on its other host."),
         (has(|one| matches!(one, Promise::Takeover(_))), death.as_str()),
         (has(|one| matches!(one, Promise::Boot(_))), "A drill does not test the applications in a restored guest."),
+        (
+            has(|one| matches!(one, Promise::BootCopy(_))),
+            "A drill tests neither the networks nor the applications of a copy.",
+        ),
         (!has(|one| matches!(one, Promise::Takeover(_))), "No chosen VM is at Level 3, so no takeover is tested."),
         (!has(|one| matches!(one, Promise::Quorum(_))), "The pool has no quorum server."),
         (!has(|one| matches!(one, Promise::Link { .. })), "The pool has no private link."),
@@ -175,6 +198,9 @@ fn skip(state: &PoolState, promise: &Promise, managers: &Managers) -> Option<Ski
     if matches!(promise, Promise::Restore(_) | Promise::Boot(_)) {
         let why = if state.are_backups_known() { Skip::NoBackup } else { Skip::BackupsUnknown };
         return newest_backup(state, vm.id).is_none().then_some(why);
+    }
+    if matches!(promise, Promise::CloneCopy(_) | Promise::BootCopy(_)) {
+        return state.drilled_state(vm.id).is_none().then_some(Skip::NoCopy);
     }
     if vm.level != Level::System || vm.authority.power == Power::Off || vm.desired != Desired::Running {
         return Some(Skip::NotAtLevel3);

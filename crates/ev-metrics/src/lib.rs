@@ -6,6 +6,7 @@
 mod pool;
 mod running;
 mod sensors;
+mod sites;
 mod vms;
 mod write;
 
@@ -72,6 +73,7 @@ impl Collector for Seen {
         let mut out = Writer(encoder);
         pool::write(&mut out, self)?;
         vms::write(&mut out, self)?;
+        sites::write(&mut out, self)?;
         running::write(&mut out, self)
     }
 }

@@ -65,6 +65,29 @@ fn promtool_accepts_the_metrics_and_their_names() {
 }
 
 #[test]
+fn a_copy_has_its_instant_on_both_sites_and_none_before_its_first_state() {
+    let (mut seen, taken) = (seen(), "1970-01-01T00:01:00Z");
+    let round = json!({"changed_bytes": 9, "sent_bytes": 7, "read_bytes": 9, "took_ms": 1500});
+    let here = json!({"vm": "a", "state": "late", "taken": taken, "has_own_data": false, "last_round": round});
+    let copies = json!([
+        {"vm": "b", "site": "depot", "state": "current", "taken": taken},
+        {"vm": "b", "site": "shed", "state": "no-copy"},
+    ]);
+    seen.vms[0].sites = serde_json::from_value(json!({"here": here, "copies": copies})).unwrap();
+    let text = seen.into_text();
+    passes(promtool().args(["check", "metrics"]), &text);
+    for (name, labels, expected) in [
+        ("copy_current", r#"vm="a",site="""#, Some("0")),
+        ("copy_current", r#"vm="b",site="depot""#, Some("1")),
+        ("copy_timestamp_seconds", r#"vm="b",site="depot""#, Some("60")),
+        ("copy_timestamp_seconds", r#"vm="b",site="shed""#, None),
+        ("round_duration_seconds", r#"vm="a""#, Some("1.5")),
+    ] {
+        assert_eq!(value(&text, &format!(r#"evenkeel_site_{name}{{pool="office",{labels}}}"#)), expected, "{text}");
+    }
+}
+
+#[test]
 fn only_the_host_that_runs_a_vm_tells_its_figures() {
     let text = Seen { host: "beta".to_owned(), ..seen() }.into_text();
     assert!(text.contains("evenkeel_vm_health") && !text.contains("evenkeel_vm_disk_written_bytes"), "{text}");

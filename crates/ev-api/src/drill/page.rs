@@ -61,16 +61,20 @@ fn evidence(one: &DrillFinding) -> Option<String> {
     (!parts.is_empty()).then(|| format!("<section><h2>Evidence: {}</h2>{parts}</section>", escaped(&one.promise)))
 }
 
-/// The backup, and its age at the end of the drill.
-fn backup(backup: Option<&DrillBackup>, ended: Timestamp) -> String {
-    let Some(DrillBackup { id, target, taken }) = backup else { return "none was tried".to_owned() };
+/// The backup or the copy, and its age at the end of the drill.
+fn backup(vm: &DrillVm, ended: Timestamp) -> String {
+    let (name, taken) = match (&vm.backup, &vm.copy) {
+        (Some(DrillBackup { id, target, taken }), _) => (format!("{} from {target}", id.get(..8).unwrap_or(id)), taken),
+        (None, Some(copy)) => (format!("the state {} of its copy", copy.snapshot), &copy.taken),
+        (None, None) => return "none was tried".to_owned(),
+    };
     let age = match ended.duration_since(*taken).as_mins() {
         ..0 => format!("dated {}", taken.strftime("%Y-%m-%d %H:%M UTC")),
         minutes @ 0..120 => format!("{minutes} min old"),
         minutes @ 120..2880 => format!("{} h old", minutes / 60),
         minutes => format!("{} days old", minutes / 1440),
     };
-    format!("{} from {target}, {age}", id.get(..8).unwrap_or(id))
+    format!("{name}, {age}")
 }
 
 impl DrillVm {
@@ -87,7 +91,7 @@ impl DrillVm {
         [
             format!("{}{level}: {}", self.name, if self.proved { "proved" } else { "not proved" }),
             format!("{takeover}: {}", self.takeover_note),
-            backup(self.backup.as_ref(), ended),
+            backup(self, ended),
             format!("{restore}, {boot}: {}", self.backup_note),
         ]
     }

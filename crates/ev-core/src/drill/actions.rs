@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{BootSign, Fault, Findings, Happened, Managers, Promise, Skip};
-use crate::ids::{HostId, MemberId, VmId};
+use crate::ids::{HostId, MemberId, SnapshotId, VmId};
 use crate::pool::{BackupId, Command, PoolState};
 
 const MINUTE_MS: u64 = 60_000;
@@ -60,6 +60,8 @@ pub enum Action {
     Switch { vm: VmId, to: HostId, command: Box<Command> },
     /// Answer: `Restored`.
     Restore { vm: VmId, backup: BackupId },
+    /// Answer: `Restored`.
+    Clone { vm: VmId, state: SnapshotId },
     /// Runs a test guest from the restored disks. Answer: `Booted`.
     Boot { vm: VmId, limit_s: u64 },
     /// Removes the test guest and the restored disks. Answer: `Done`.
@@ -94,7 +96,7 @@ impl Action {
     /// After this time without an answer, the action has failed.
     pub(super) fn limit_ms(&self) -> u64 {
         match self {
-            Self::Restore { .. } => RESTORE_MS_MAX,
+            Self::Restore { .. } | Self::Clone { .. } => RESTORE_MS_MAX,
             Self::Boot { limit_s, .. } => limit_s.saturating_mul(1_000).saturating_add(CHORE_MS_MAX),
             Self::Clear => CHORE_MS_MAX,
             Self::Announce { .. }

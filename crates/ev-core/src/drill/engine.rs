@@ -15,8 +15,8 @@ use std::collections::{BTreeSet, VecDeque};
 use super::actions::{Action, Answer, Cue, Ending, Facts, Turn};
 use super::backup::{Boot, Restore};
 use super::switch::Switch;
-use super::{ChosenVm, Fault, Findings, Happened, Promise, Skip, TestedBackup, Verdict};
-use super::{newest_backup, paths, promises, skip};
+use super::{ChosenVm, Fault, Findings, Happened, Promise, Skip, TestedBackup, TestedCopy, Verdict};
+use super::{copy, newest_backup, paths, promises, skip};
 use crate::ids::{HostId, MemberId, VmId};
 use crate::pool::{DrillProgress, PoolState};
 
@@ -32,6 +32,7 @@ enum Test {
     Receiver(String),
     Switch(Switch),
     Restore(Restore),
+    Clone(VmId, TestedCopy),
     Boot(Boot),
 }
 
@@ -73,7 +74,7 @@ pub struct Drill {
 fn chosen(state: &PoolState, id: VmId) -> ChosenVm {
     let vm = state.vms.get(&id);
     let name = vm.map_or_else(|| "a deleted VM".to_owned(), |vm| vm.name.clone());
-    ChosenVm { id, name, level: vm.map(|vm| vm.level), backup: None }
+    ChosenVm { id, name, level: vm.map(|vm| vm.level), backup: None, copy: None }
 }
 
 impl Drill {
@@ -179,6 +180,15 @@ impl Drill {
                 }
                 Test::Restore(Restore::new(facts, vm, backup))
             }
+            Promise::CloneCopy(vm) => {
+                let (id, state) = facts.state.drilled_state(vm).ok_or(Skip::NoCopy)?;
+                let copy = TestedCopy { id, name: state.name.clone(), unix_ms: state.unix_ms };
+                if let Some(chosen) = self.findings.vms.iter_mut().find(|chosen| chosen.id == vm) {
+                    chosen.copy = Some(copy.clone());
+                }
+                Test::Clone(vm, copy)
+            }
+            Promise::BootCopy(vm) => Test::Boot(Boot::new(vm, restored_mib.ok_or(Skip::NotCloned)?, self.boot_s)),
             Promise::Boot(vm) => Test::Boot(Boot::new(vm, restored_mib.ok_or(Skip::NotRestored)?, self.boot_s)),
         })
     }
@@ -192,6 +202,7 @@ impl Drill {
             Test::Link(_) => ("measuring its speed".to_owned(), None),
             Test::Switch(switch) => (switch.waits_for(facts), Some(switch.vm_and_home())),
             Test::Restore(restore) => (restore.waits_for(), None),
+            Test::Clone(_, copy) => (format!("cloning the disks of {}", copy.name), None),
             Test::Boot(boot) => (boot.waits_for(), None),
         };
         Action::Announce { text: format!("testing the {}: {waits_for}", promise.name(facts.state)), away }
@@ -210,13 +221,14 @@ impl Drill {
             Test::Link(link) => paths::link(facts, *link, cue),
             Test::Receiver(name) => paths::receiver(facts, name, cue),
             Test::Restore(restore) => restore.turn(facts, cue),
+            Test::Clone(vm, tested) => copy::turn(facts, *vm, tested, cue),
             Test::Boot(boot) => boot.turn(facts, cue),
         };
         match turn {
             Turn::Wait => None,
             Turn::Announce => Some(self.announce(facts)),
             Turn::Do(action) => {
-                self.has_files |= matches!(action, Action::Restore { .. });
+                self.has_files |= matches!(action, Action::Restore { .. } | Action::Clone { .. });
                 Some(action)
             }
             Turn::Over(happened) => {

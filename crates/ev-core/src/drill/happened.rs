@@ -50,6 +50,10 @@ pub enum Skip {
     BackupDeleted,
     #[display("no backup was restored")]
     NotRestored,
+    #[display("this site has no complete copy of the VM")]
+    NoCopy,
+    #[display("no state was cloned")]
+    NotCloned,
     #[display("the storage of {host} is nearly full")]
     LowSpace { host: String },
     #[display("{host} can't spare {guest_mib} MiB of memory beside its VMs")]
@@ -108,6 +112,10 @@ pub enum Happened {
     Restored { host: String, backup: String, after_ms: u64 },
     #[display("{host} could not restore {backup}: {fault}")]
     RestoreFailed { host: String, backup: String, fault: Fault },
+    #[display("{host} cloned the state {state}")]
+    Cloned { host: String, state: String },
+    #[display("{host} could not clone the state {state}: {fault}")]
+    CloneFailed { host: String, state: String, fault: Fault },
     #[display("the test guest could not be run: {_0}")]
     BootFailed(Fault),
     #[display("after {after_s} s, {sign}")]
@@ -141,6 +149,7 @@ impl Happened {
             | Self::Accepted { .. }
             | Self::Continued { .. }
             | Self::Protected { .. }
+            | Self::Cloned { .. }
             | Self::Restored { .. } => Verdict::Kept,
             Self::Failed(_)
             | Self::Silent
@@ -150,6 +159,7 @@ impl Happened {
             | Self::NoStandby { .. }
             | Self::SwitchLate { .. }
             | Self::Restarted { .. }
+            | Self::CloneFailed { .. }
             | Self::RestoreFailed { .. }
             | Self::BootFailed(_) => Verdict::Broken,
             Self::NotReturned { why: last, .. } | Self::Returned { then: last, .. } => last.verdict(),

@@ -1,7 +1,7 @@
 //! Decides what a whole drill has proved. Only a drill that has kept every promise has passed.
 
 use super::{Happened, Promise, Verdict};
-use crate::ids::VmId;
+use crate::ids::{SnapshotId, VmId};
 use crate::pool::BackupId;
 use crate::vm::Level;
 
@@ -26,6 +26,16 @@ pub struct ChosenVm {
     pub level: Option<Level>,
     /// The backup that the drill has tried to restore.
     pub backup: Option<TestedBackup>,
+    /// The state that the drill has tried to clone instead.
+    pub copy: Option<TestedCopy>,
+}
+
+/// A state from another site that a drill tests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TestedCopy {
+    pub id: SnapshotId,
+    pub name: String,
+    pub unix_ms: u64,
 }
 
 /// A backup that a drill tests.
@@ -57,11 +67,12 @@ impl Findings {
         self.tests.iter().find(|(tested, _)| tested == promise).map(|(_, happened)| happened)
     }
 
-    /// Whether the VM's backup has booted, and the VM has kept all its other promises.
+    /// Whether the VM's backup or copy has booted, and the VM has kept all its other promises.
     #[must_use]
     pub fn proves(&self, vm: VmId) -> bool {
         let mut its = self.tests.iter().filter(|(promise, _)| promise.vm() == Some(vm));
-        self.of(&Promise::Boot(vm)).is_some() && its.all(|(_, happened)| happened.verdict() == Verdict::Kept)
+        self.of(&Promise::Boot(vm)).or(self.of(&Promise::BootCopy(vm))).is_some()
+            && its.all(|(_, happened)| happened.verdict() == Verdict::Kept)
     }
 
     /// Whether the job is done, and the result in one line.

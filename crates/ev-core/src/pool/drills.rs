@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{AlertKind, Author, EventKind, JobEnd, JobKind, Outcome, PoolState, Refusal};
+use super::{AlertKind, Author, EventKind, JobEnd, JobKind, Outcome, PoolState, Refusal, Snapshot};
 use crate::drill::{Promise, Verdict, promises};
 use crate::features::FeatureLevel;
 use crate::forecast::ProvenBoot;
-use crate::ids::{HostId, VmId};
+use crate::ids::{HostId, SnapshotId, VmId};
 
 /// Most reports that are kept: more than a year of weekly drills. The oldest makes room for one more.
 pub const DRILLS_MAX: usize = 60;
@@ -45,6 +45,9 @@ pub struct DrillProgress {
     /// The VM that is being taken over, and the host to which it must return.
     pub away: Option<(VmId, HostId)>,
     pub is_cancelled: bool,
+    /// The newest state of each chosen copy when the drill began. It can't expire or be deleted meanwhile.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub copies: BTreeMap<VmId, SnapshotId>,
 }
 
 /// A drill that has a report.
@@ -77,6 +80,13 @@ impl PoolState {
     #[must_use]
     pub fn running_drill(&self) -> Option<&DrillProgress> {
         self.drills.progress.as_ref().filter(|drill| self.jobs.get(&drill.job).is_some_and(|job| job.end.is_none()))
+    }
+
+    /// The state of a copy that the running drill tests, or that a new one would test.
+    pub(crate) fn drilled_state(&self, vm: VmId) -> Option<(SnapshotId, &Snapshot)> {
+        let newest = || self.newest_received(vm).map(|(one, _)| one.id);
+        let id = self.running_drill().map_or_else(newest, |drill| drill.copies.get(&vm).copied())?;
+        Some((id, self.snapshots.get(&id)?))
     }
 
     /// The alert lasts until each broken promise has passed a drill, or the pool no longer makes that promise.
@@ -135,10 +145,11 @@ impl PoolState {
                 if let Some(running) = self.running_drill() {
                     return Err(Refusal::DrillRuns(running.job));
                 }
+                let copies = vms.iter().filter_map(|vm| Some((*vm, self.drilled_state(*vm)?.0))).collect();
                 let job = self.begin_own_job(unix_ms, by, JobKind::Drill { vms, boot_s }, pool);
                 // The pool master works only on jobs that have not begun.
                 self.jobs.entry(job).and_modify(|job| job.is_begun = false);
-                self.drills.progress = Some(DrillProgress { job, ..DrillProgress::default() });
+                self.drills.progress = Some(DrillProgress { job, copies, ..DrillProgress::default() });
                 return Ok(Outcome::Job(job));
             }
             DrillChange::Step { job, text, away } => {

@@ -65,7 +65,13 @@ impl Plan {
             Scope::Label(label) => vm.labels.contains(label),
             Scope::Vm(_) => self.named_vms().any(|id| id == vm.id),
         };
-        state.vms.values().filter(is_chosen).map(|vm| vm.id).filter(|vm| state.owns(*vm)).collect()
+        state
+            .vms
+            .values()
+            .filter(is_chosen)
+            .map(|vm| vm.id)
+            .filter(|vm| self.work == Work::Drill || state.owns(*vm))
+            .collect()
     }
 
     /// The keys of its runs.

@@ -12,7 +12,7 @@ use super::world::{World, other};
 fn is_proved(world: &World, vm: VmId) -> bool {
     let truth = &world.truth[&vm];
     let went_and_returned = matches!(truth.continued_on[..], [there, back] if back == other(there));
-    truth.restored.is_some() && truth.has_booted && (truth.level != Some(Level::System) || went_and_returned)
+    truth.has_disks() && truth.has_booted && (truth.level != Some(Level::System) || went_and_returned)
 }
 
 fn hand_over(world: &World, id: VmId, to: HostId, command: &Command) {
@@ -40,12 +40,13 @@ pub(super) fn action(world: &World, action: &Action) {
             assert!(!world.is_cancelled && !world.is_low_on_space, "a restore that must not begin");
             assert!(backup.0.ends_with("-1"), "an older backup hides the newest one");
         }
+        Action::Clone { .. } => assert!(!world.is_cancelled && !world.is_low_on_space, "a clone that must not begin"),
         Action::Boot { vm, .. } => {
             assert!(
                 !world.is_cancelled && !world.is_low_on_space && world.available_mib > 512,
                 "a boot that must not begin"
             );
-            assert!(world.truth[vm].restored.is_some() && world.files.contains(&world.master), "a boot without disks");
+            assert!(world.truth[vm].has_disks() && world.files.contains(&world.master), "a boot without disks");
         }
         _ => {}
     }
@@ -53,7 +54,7 @@ pub(super) fn action(world: &World, action: &Action) {
 
 /// After a step without a new action.
 pub(super) fn waiting(world: &World, work: Option<&(Action, u64)>) {
-    if let Some((Action::Restore { .. } | Action::Boot { .. }, _)) = work {
+    if let Some((Action::Restore { .. } | Action::Clone { .. } | Action::Boot { .. }, _)) = work {
         assert!(!world.is_cancelled && !world.is_low_on_space, "the test of a backup has not stopped");
     }
     assert!(!world.has_test_guest || world.available_mib >= 256, "a test guest takes the last memory");
@@ -78,7 +79,11 @@ pub(super) fn report(world: &World, findings: &Findings) {
         assert!(result != DrillResult::Passed || is_proved(world, vm.id), "{line}, but {} is not proved", vm.name);
         assert!(findings.proves(vm.id) || line.contains(&vm.name), "{line} does not name {}", vm.name);
         assert!(truth.restored.is_none() || truth.restored.as_ref() == vm.backup.as_ref().map(|backup| &backup.id));
-        assert!(truth.has_booted || world.state.last_proven_boot(vm.id) == ProvenBoot::Never, "a boot without proof");
+        assert!(truth.cloned.is_none() || truth.cloned == vm.copy.as_ref().map(|copy| copy.id));
+        assert!(
+            (truth.has_booted && !truth.is_copy) || world.state.last_proven_boot(vm.id) == ProvenBoot::Never,
+            "a boot without proof"
+        );
     }
     let is_done = world.state.jobs[&world.job].end.as_ref().is_some_and(|end| end.is_done);
     assert!(!world.is_cancelled || (!is_done && result != DrillResult::Passed), "cancelled, but {line}");

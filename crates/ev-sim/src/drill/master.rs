@@ -1,7 +1,7 @@
 //! Drives the engine as `evd` does, and models how each of its actions ends.
 
 use ev_core::drill::{Action, Answer, BootSign, Drill, Ending, Facts, Fault};
-use ev_core::pool::{Command, DrillChange, DrillRecord, JobKind, Outcome};
+use ev_core::pool::{Command, DrillChange, DrillRecord, JobKind, Outcome, Snapshot};
 
 use super::world::{BOOT_S, World};
 use super::{Summary, checks};
@@ -45,8 +45,10 @@ impl Master {
         let facts = Facts { state: &world.state, now_ms: world.now_ms, online: &world.online, guests: &guests, host };
         let Some(action) = self.drill.step(&facts, answer) else { return checks::waiting(world, self.work.as_ref()) };
         world.trace(&action);
-        sum.stopped_tests +=
-            u64::from(matches!(self.work.take(), Some((Action::Restore { .. } | Action::Boot { .. }, _))));
+        sum.stopped_tests += u64::from(matches!(
+            self.work.take(),
+            Some((Action::Restore { .. } | Action::Clone { .. } | Action::Boot { .. }, _))
+        ));
         world.stop_tests();
         checks::action(world, &action);
         self.last_action_ms = world.now_ms;
@@ -60,7 +62,7 @@ impl Master {
                 sum.hand_overs += 1;
                 400
             }
-            Action::Restore { .. } => {
+            Action::Restore { .. } | Action::Clone { .. } => {
                 world.files.insert(world.master);
                 if world.rng.per_mille(100) { 3_600_000 } else { 5_000 }
             }
@@ -107,6 +109,12 @@ impl Master {
             }
             Action::Restore { vm, backup } => {
                 world.truth.entry(vm).or_default().restored = Some(backup);
+                Answer::Restored { guest_mib: 64 }
+            }
+            Action::Clone { vm, state } => {
+                let is_there = world.state.snapshots.get(&state).is_some_and(Snapshot::is_complete);
+                assert!(is_there || !world.state.vms.contains_key(&vm), "a state has expired during its test");
+                world.truth.entry(vm).or_default().cloned = Some(state);
                 Answer::Restored { guest_mib: 64 }
             }
             Action::Boot { vm, .. } => {

@@ -7,6 +7,7 @@
 //! - It hands a guest over only while that is safe, and leaves one VM at a time without its standby.
 //! - It ends, and leaves neither a test guest nor restored disks. If it can't remove the disks, its report says so.
 //! - Neither a cancellation nor a new pool master leaves a VM on its standby.
+//! - The state of a copy does not expire during its test, and its boot proves nothing about backups.
 
 mod checks;
 mod master;

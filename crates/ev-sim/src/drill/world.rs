@@ -5,8 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use ev_core::authority::{Origin, Power};
 use ev_core::drill::{Guest, OwnHost};
 use ev_core::features::FeatureLevel;
-use ev_core::ids::{HostId, MemberId, VmId};
-use ev_core::pool::{Backup, BackupId, Command, DrillChange, JobKind, Outcome, PoolState, Stamped};
+use ev_core::ids::{HostId, MemberId, SnapshotId, VmId};
+use ev_core::pool::{
+    Backup, BackupId, Command, DrillChange, JobKind, Outcome, PoolState, Snapshot, SnapshotPurpose, SnapshotStanding,
+    Stamped,
+};
+use ev_core::sites::{Custody, CustodyChange, Received, Role, SitesChange};
 use ev_core::vm::{Desired, Level, Vm};
 use uuid::Uuid;
 
@@ -23,9 +27,18 @@ pub(super) struct Truth {
     /// Hosts that have continued the guest in a hand-over, in that order.
     pub continued_on: Vec<HostId>,
     pub restored: Option<BackupId>,
+    /// The VM belongs to another site.
+    pub is_copy: bool,
+    pub cloned: Option<SnapshotId>,
     pub has_booted: bool,
     /// The drill has asked for a hand-over.
     pub was_switched: bool,
+}
+
+impl Truth {
+    pub(super) fn has_disks(&self) -> bool {
+        if self.is_copy { self.cloned.is_some() } else { self.restored.is_some() }
+    }
 }
 
 pub(super) struct World {
@@ -95,6 +108,17 @@ impl World {
 
     fn add_vm(&mut self, pattern: &Vm, number: u64) {
         let (id, name) = (VmId(Uuid::from_u64_pair(1, number)), format!("vm{number}"));
+        if self.rng.per_mille(200) {
+            self.state
+                .vms
+                .insert(id, Vm { id, name, level: Level::System, desired: Desired::Shutdown, ..pattern.clone() });
+            self.state.sites.custody.insert(id, Custody { role: Role::Copy, ..Custody::default() });
+            self.truth.insert(id, Truth { is_copy: true, ..Truth::default() });
+            if !self.goes_wrong() {
+                self.receive(id);
+            }
+            return;
+        }
         let level = if self.rng.per_mille(700) { Level::System } else { Level::Component };
         let (mut vm, home) = (Vm { id, name: name.clone(), level, ..pattern.clone() }, self.any_host());
         vm.authority.power = Power::On { since: vm.authority.generation };
@@ -108,6 +132,31 @@ impl World {
             backup.damaged = self.goes_wrong().then(|| "a part is missing".to_owned());
             self.state.backups.insert(BackupId(format!("{name}-{unix_ms}")), backup);
         }
+    }
+
+    /// A round ends, and all older states expire if they may.
+    fn receive(&mut self, vm: VmId) {
+        let (Some(copy), Some(custody)) = (self.state.vms.get(&vm), self.state.sites.custody.get_mut(&vm)) else {
+            return;
+        };
+        let id = SnapshotId(Uuid::from_u64_pair(vm.0.as_u64_pair().1, self.now_ms));
+        let older = custody.received.last().map(|one| one.id);
+        custody.received.push(Received { id, last_of: None, is_outdated: false });
+        let state = Snapshot {
+            vm,
+            name: format!("copy-{}", self.now_ms),
+            unix_ms: self.now_ms,
+            not_quiesced: None,
+            config: copy.config.clone().into(),
+            hosts: [HOSTS[0]].into(),
+            unfinished: BTreeSet::new(),
+            standing: SnapshotStanding::Taken,
+            purpose: SnapshotPurpose::Person,
+            is_single: true,
+        };
+        self.state.snapshots.insert(id, state);
+        let change = CustodyChange::Expire { ids: older.into_iter().collect() };
+        self.apply(Command::Sites(Box::new(SitesChange::Vm { id: vm, change })));
     }
 
     fn any_host(&mut self) -> HostId {
@@ -161,6 +210,8 @@ impl World {
 
     pub(super) fn advance(&mut self, step_ms: u64) {
         self.now_ms += step_ms;
+        let vm = VmId(Uuid::from_u64_pair(1, self.rng.within(0..30)));
+        self.receive(vm);
         if self.rng.per_mille(self.events_per_mille) {
             self.surprise();
         }

@@ -6,6 +6,7 @@ use ev_api::forecast::{
 };
 
 use super::backup::age;
+use super::site_list;
 use crate::output::table;
 
 /// VMs that are named for one failure. Of more, only the number is told.
@@ -51,6 +52,10 @@ fn what_is_left(recoveries: &[RecoveryView]) -> String {
 }
 
 fn recovery(vm: &RecoveryView) -> String {
+    if vm.sites.is_copy() {
+        return format!("{} belongs to another site, and loses its copy here", vm.name);
+    }
+    let copy = vm.sites.copies.first().and_then(|copy| Some((&copy.site, site_list::age(copy.taken?))));
     let boot = match (vm.last_proven_boot, vm.boot_proof) {
         (Some(time), _) => format!("last proven boot {}", age(time)),
         (None, BootProof::Never) => "no drill has proved a boot".to_owned(),
@@ -58,13 +63,16 @@ fn recovery(vm: &RecoveryView) -> String {
     };
     let fate = match (vm.last_backup, vm.backup_state) {
         (Some(time), _) => format!("can be restored: backed up {}, {boot}", age(time)),
+        (None, BackupState::None) if copy.is_some() => "has no backup".to_owned(),
+        (None, BackupState::Damaged) if copy.is_some() => "has only damaged backups".to_owned(),
         (None, BackupState::None) => "is lost: it has no backup".to_owned(),
         (None, BackupState::Damaged) => "may be lost: all its backups are damaged".to_owned(),
         (None, BackupState::Good | BackupState::Unknown) => {
             "has unknown backups: a target has not been listed yet".to_owned()
         }
     };
-    format!("{} {fate}", vm.name)
+    let start = copy.map(|(site, age)| format!("can start on the standby site {site}: its copy is {age} old. It "));
+    format!("{} {}{fate}", vm.name, start.unwrap_or_default())
 }
 
 fn becomes(vms: &[OutlookView]) -> String {
@@ -151,6 +159,7 @@ mod tests {
             last_backup,
             boot_proof,
             last_proven_boot,
+            sites: ev_api::site::VmSitesView::default(),
         };
         let vms = [
             vm("db", BackupState::Good, ago(5), BootProof::Proved, ago(72)),

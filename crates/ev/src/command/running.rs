@@ -207,6 +207,9 @@ async fn show(client: &Client, format: Format, vm: &str) -> Result<(), Failure> 
             ("IP addresses", or_dash(Some(addresses.join(", ")).filter(|list| !list.is_empty()).as_deref())),
             ("System", or_dash(vm.inside.system.as_deref())),
         ]);
+        for (name, value) in super::site_list::around(&vm.sites) {
+            text.push_str(&format!("\n{name}: {value}"));
+        }
         for FileSystemView { path, total_bytes, free_bytes } in &vm.inside.file_systems {
             text.push_str(&format!("\nFile system {path}: {} of {} free", bytes(*free_bytes), bytes(*total_bytes)));
         }

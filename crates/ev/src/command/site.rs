@@ -110,7 +110,7 @@ async fn hand_over(client: &Client, how: SiteHandOver, all: bool, yes: bool, wai
 async fn start(client: &Client, how: StartArgs) -> Result<(), Failure> {
     let StartArgs { vms, all, from, other_site_is_off, snapshot, give_up_present, yes, wait } = how;
     let (mut vms, known) = (names(client, vms).await?, client.ask(ShowSites {}).await?.vms);
-    let is_copy = |one: &&SiteVmView| !matches!(one.state, CopyState::Owner | CopyState::Conflict | CopyState::Leaving);
+    let is_copy = |one: &&SiteVmView| one.state.is_copy();
     let copies: Vec<&SiteVmView> =
         known.iter().filter(is_copy).filter(|one| all && (from.is_none() || one.source == from)).collect();
     if copies.windows(2).any(|pair| pair[0].source != pair[1].source) {
@@ -141,7 +141,12 @@ async fn start(client: &Client, how: StartArgs) -> Result<(), Failure> {
         wait::until(client, vm, wait, &format!("the start of {vm}"), |view| Ok(view.power == PowerState::Running))
             .await?;
     }
-    Ok(())
+    let left_out: Vec<&str> = missing.iter().map(|one| one.vm.as_str()).collect();
+    if left_out.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::local(format!("these VMs were not started, because they have no copy: {}", left_out.join(", ")))
+        .hint("restore them from backups: see ev backup-list"))
 }
 
 fn origin(one: &SiteVmView, snapshot: Option<&str>) -> String {

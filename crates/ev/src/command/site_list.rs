@@ -1,6 +1,6 @@
 //! The text of `standby-list`.
 
-use ev_api::site::{CopyState, SiteVmView, SitesView, SourceView, StandbySiteView, VmChoice};
+use ev_api::site::{CopyState, SiteVmView, SitesView, SourceView, StandbySiteView, VmChoice, VmSitesView};
 use jiff::Timestamp;
 
 use crate::output::{bytes, facts, or_dash, table, word};
@@ -38,6 +38,23 @@ fn state(state: CopyState) -> String {
     word(&state).replace('-', " ")
 }
 
+/// The lines of `vm-show`.
+pub fn around(sites: &VmSitesView) -> Vec<(&'static str, String)> {
+    let how = |of: CopyState, taken: Option<Timestamp>| {
+        state(of) + &taken.map(|time| format!(", {} old", age(time))).unwrap_or_default()
+    };
+    let here = sites.here.iter().map(|here| {
+        (
+            if sites.is_copy() { "Copy" } else { "Sites" },
+            format!("{}: see ev standby-list", how(here.state, here.taken)),
+        )
+    });
+    here.chain(
+        sites.copies.iter().map(|copy| ("Standby site", format!("{}: {}", copy.site, how(copy.state, copy.taken)))),
+    )
+    .collect()
+}
+
 fn of_choice(choice: &VmChoice) -> String {
     match &choice.label {
         Some(label) => format!("those with the label {label}"),
@@ -48,7 +65,14 @@ fn of_choice(choice: &VmChoice) -> String {
 
 fn of_standby(site: &StandbySiteView) -> String {
     let every = site.every_s.map_or_else(|| "it has not used its token yet".to_owned(), span);
-    let head = facts([("Standby site", site.name.clone()), ("VMs", of_choice(&site.choice)), ("Interval", every)]);
+    let link =
+        site.heard.map_or_else(|| "no request is known".to_owned(), |time| format!("last request {} ago", age(time)));
+    let head = facts([
+        ("Standby site", site.name.clone()),
+        ("Link", link),
+        ("VMs", of_choice(&site.choice)),
+        ("Interval", every),
+    ]);
     let rows =
         site.copies.iter().map(|copy| [copy.vm.clone(), state(copy.state), or_dash(copy.taken.map(age).as_deref())]);
     if site.copies.is_empty() { head } else { format!("{head}\n\n{}", table(["VM", "ON THAT SITE", "AGE"], rows)) }

@@ -149,7 +149,7 @@ pub async fn list(client: &Client, format: Format) -> Result<(), Failure> {
                 [
                     vm.name.clone(),
                     vm.level.to_string(),
-                    word(&vm.power),
+                    if vm.sites.is_copy() { "off (copy)".to_owned() } else { word(&vm.power) },
                     word(&vm.health),
                     or_dash(vm.active.as_deref()),
                     or_dash(vm.standby.as_deref()),

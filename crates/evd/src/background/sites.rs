@@ -7,15 +7,14 @@ use std::time::Duration;
 use ev_core::ids::VmId;
 use ev_core::pool::{Author, PoolState};
 use ev_core::sites::{self, Round};
-use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::app::App;
 use crate::host::clock::unix_ms_now;
 use crate::ops::Call;
 use crate::ops::sites::link::Pace;
-use crate::ops::sites::{note_trouble, round, steps, visit};
+use crate::ops::sites::{note_trouble, on_own_thread, round, steps, visit};
 use crate::pool::member::Member;
 
 /// Between two looks for due work, unless the pool state changes.
@@ -119,24 +118,16 @@ async fn rounds(call: Call, vm: VmId, pace: Pace) {
     while is_here(&call.member, &call.state(), vm) {
         let turn = if due(&call, vm).is_some() { Some(ROUNDS.acquire().await) } else { None };
         let (number, role) = call.state().sites.custody.get(&vm).map(|custody| (custody.round, custody.role)).unzip();
-        let (own, pace, runtime, (done, outcome)) = (call.clone(), pace.clone(), Handle::current(), oneshot::channel());
-        // Storage can hang, and the runtime would wait for its own threads when evd ends.
-        let work = move || {
-            let _entered = runtime.enter();
-            let fetch = |due: Round| round::fetch(&own, &due, &pace, &|| done.is_closed());
-            let outcome = round::settle(&own, vm).and_then(|()| due(&own, vm).map_or(Ok(()), fetch));
-            let _ = done.send(outcome);
-        };
-        if let Err(error) = std::thread::Builder::new().name("round".to_owned()).spawn(work) {
-            tracing::warn!(%vm, %error, "could not begin a round: check the limits on threads");
-        }
-        failures = match outcome.await {
-            Ok(Ok(())) => 0,
-            Ok(Err(error)) => {
-                note_trouble(&call, vm, number.unwrap_or_default(), &error).await;
-                failures + 1
-            }
-            Err(_) => failures + 1,
+        let (own, pace) = (call.clone(), pace.clone());
+        let work = on_own_thread(move |is_ended| {
+            round::settle(&own, vm)?;
+            due(&own, vm).map_or(Ok(()), |due| round::fetch(&own, &due, &pace, is_ended))
+        });
+        failures = if let Err(error) = work.await {
+            note_trouble(&call, vm, number.unwrap_or_default(), &error).await;
+            failures + 1
+        } else {
+            0
         };
         drop(turn);
         let pause = (RETRY_PAUSE * failures).clamp(INTERVAL, RETRY_PAUSE_MAX);

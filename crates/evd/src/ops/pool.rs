@@ -124,9 +124,9 @@ fn forecast(call: &Call, now: Now<'_>) -> (Vec<ForecastView>, Vec<NetworkForecas
 /// For the VMs that the caller may see.
 fn recoveries(call: &Call, state: &PoolState) -> Vec<RecoveryView> {
     let recoveries = state.vms.values().filter(|vm| call.sees(state, vm.id)).map(|vm| {
-        let VmView { uuid, name, backup_state, last_backup, boot_proof, last_proven_boot, .. } =
+        let VmView { uuid, name, backup_state, last_backup, boot_proof, last_proven_boot, sites, .. } =
             view::vm_view(state, vm, &BTreeMap::new());
-        RecoveryView { vm: uuid, name, backup_state, last_backup, boot_proof, last_proven_boot }
+        RecoveryView { vm: uuid, name, backup_state, last_backup, boot_proof, last_proven_boot, sites }
     });
     recoveries.collect()
 }

@@ -9,6 +9,7 @@ pub mod round;
 pub mod serve;
 pub mod settings;
 pub mod steps;
+pub mod test_disks;
 pub mod view;
 pub mod visit;
 
@@ -27,7 +28,7 @@ use ev_core::vm::{Boot, LibraryFile, VmConfig};
 use super::access::tokens::lasting_fingerprint;
 use super::{Call, resolve};
 use crate::between_sites::{MeasureVmHere, Measured};
-use crate::errors::refuse;
+use crate::errors::{internal, refuse};
 use crate::pool::refusals;
 use crate::pool::secrets::{hash, secret};
 use crate::remote;
@@ -78,6 +79,22 @@ pub async fn note_trouble(call: &Call, vm: VmId, round: u64, error: &ApiError) {
         // The next failure notes it again.
         let _ = change_vm(call, vm, CustodyChange::Note { round, trouble, percent: None }).await;
     }
+}
+
+/// Runs work that blocks, and tells it when nobody waits for it any more.
+///
+/// Storage can hang, and the runtime would wait for its own threads when `evd` ends.
+pub async fn on_own_thread(
+    work: impl FnOnce(&dyn Fn() -> bool) -> Result<(), ApiError> + Send + 'static,
+) -> Result<(), ApiError> {
+    let (runtime, (done, outcome)) = (tokio::runtime::Handle::current(), tokio::sync::oneshot::channel());
+    let thread = std::thread::Builder::new().name("sites".to_owned()).spawn(move || {
+        let _entered = runtime.enter();
+        let outcome = work(&|| done.is_closed());
+        let _nobody_waits = done.send(outcome);
+    });
+    thread.map_err(|error| failed(error).hint("check the limits on threads"))?;
+    outcome.await.map_err(|error| internal("copying disks", &error))?
 }
 
 fn refused(refusal: impl Into<Refusal>) -> ApiError {

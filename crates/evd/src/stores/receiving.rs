@@ -1,6 +1,6 @@
 //! The files of an unfinished round: `<vm>/receiving/round.json`, and the disks in `<vm>/receiving/disks/`.
 //!
-//! The note never claims more than the disks durably have. Without a readable note, they are worthless.
+//! The note never claims more than the disks durably have. If it is missing or damaged, they are worthless.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -54,9 +54,18 @@ impl Receiving {
     }
 
     /// A wrong offset would leave a gap in the copy, so the note has a checksum.
-    pub fn note(&self) -> Option<Staged> {
-        let (staged, sum): (Staged, String) = serde_json::from_slice(&fs::read(self.note_path()).ok()?).ok()?;
-        (checksum(&staged).ok()? == sum).then_some(staged)
+    pub fn note(&self) -> io::Result<Option<Staged>> {
+        let bytes = match fs::read(self.note_path()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            read => read.map_err(|error| {
+                io::Error::other(format!(
+                    "{} can't be read: {error}. Repair the storage, or delete this file",
+                    self.note_path().display()
+                ))
+            })?,
+        };
+        let Ok((staged, sum)) = serde_json::from_slice::<(Staged, String)>(&bytes) else { return Ok(None) };
+        Ok((checksum(&staged)? == sum).then_some(staged))
     }
 
     pub fn save(&self, staged: &Staged) -> io::Result<()> {

@@ -208,7 +208,9 @@ impl Custody {
         }
     }
 
-    pub(crate) fn name_for_own_data(&self) -> String {
+    /// The snapshot that keeps this site's own data during the present start.
+    #[must_use]
+    pub fn name_for_own_data(&self) -> String {
         super::receive::name_at("before-failback", self.since_unix_ms, self.round)
     }
 

@@ -417,6 +417,9 @@ impl PoolState {
         if let Some((job, _)) = self.open_jobs().find(|(_, job)| job.kind.uses(id)) {
             return Err(Refusal::SnapshotInUse(job));
         }
+        if let Some(drill) = self.running_drill().filter(|drill| drill.copies.get(&snapshot.vm) == Some(&id)) {
+            return Err(Refusal::SnapshotInUse(drill.job));
+        }
         match self.vms.get(&snapshot.vm).filter(|vm| vm.reverting == Some(id) || self.starts_from(vm.id, id)) {
             Some(vm) => Err(Refusal::Reverting(vm.name.clone())),
             None => Ok(()),

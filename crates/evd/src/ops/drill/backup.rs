@@ -1,4 +1,4 @@
-//! Restores the newest backup of a VM on this host, boots it, and removes it again.
+//! Restores the newest backup or copy of a VM on this host, boots it, and removes it again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,15 +10,14 @@ use base64::engine::general_purpose::STANDARD;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::drill::{Answer, BootSigns};
 use ev_core::ids::VmId;
-use ev_core::pool::BackupId;
-use ev_core::vm::{Boot, Level, Vm};
+use ev_core::vm::{Boot, Level, Vm, VmConfig};
 use ev_storage::durable::remove_all;
 use ev_vm::throwaway::{self, Seen};
 use ev_vm::{BootSource, GuestPaths, GuestSpec, control_group};
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
 use tokio::task::spawn_blocking;
 
-use crate::ops::{Call, backups};
+use crate::ops::Call;
 
 /// The report has the end of the serial output up to this length.
 const SERIAL_CHARACTERS_MAX: usize = 2_000;
@@ -118,13 +117,19 @@ fn failed(message: String) -> ApiError {
 }
 
 impl TestBed {
-    pub(super) async fn restore(&self, call: &Call, vm: VmId, id: &BackupId) -> Result<Answer, ApiError> {
+    /// `fill` puts the disks into a folder, and returns their hardware.
+    pub(super) async fn restore<F: Future<Output = Result<VmConfig, ApiError>>>(
+        &self,
+        call: &Call,
+        vm: VmId,
+        fill: impl FnOnce(PathBuf) -> F,
+    ) -> Result<Answer, ApiError> {
         let vm = call.state().vms.get(&vm).cloned().map(Box::new);
         let mut vm = vm.ok_or_else(|| failed("the VM was deleted".to_owned()))?;
         self.folders.get_or_init(|| FOLDERS.lock()).await;
         prepare(call).await.map_err(|error| failed(format!("could not make a folder for the disks: {error}")))?;
         let [disks, _] = folders(call);
-        vm.config = Box::pin(backups::restore_into(call, id, &disks)).await?;
+        vm.config = Box::pin(fill(disks)).await?;
         vm.level = Level::Unprotected;
         let guest_mib = u64::from(vm.config.memory_mib);
         *self.restored.lock().await = Some(vm);

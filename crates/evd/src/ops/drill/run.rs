@@ -16,7 +16,8 @@ use super::backup::TestBed;
 use super::{managers, paths, reports};
 use crate::errors::{internal, refuse};
 use crate::host::facts::available_mib;
-use crate::ops::Call;
+use crate::ops::sites::test_disks::clone_into;
+use crate::ops::{Call, backups};
 
 /// The engine gets new facts this often.
 const TICK: Duration = Duration::from_millis(200);
@@ -93,7 +94,11 @@ async fn act(call: &Call, (job, bed): (u64, &TestBed), action: Action) -> Answer
         Action::MeasureLink { from, to, number } => paths::link(call, from, (to, number)).await,
         Action::TestReceiver(name) => paths::receiver(call, name).await,
         Action::Switch { vm, to, command } => switch(call, vm, to, command).await,
-        Action::Restore { vm, backup } => Box::pin(bed.restore(call, vm, &backup)).await,
+        Action::Restore { vm, backup } => {
+            Box::pin(bed.restore(call, vm, |folder| async move { backups::restore_into(call, &backup, &folder).await }))
+                .await
+        }
+        Action::Clone { vm, state } => Box::pin(bed.restore(call, vm, |folder| clone_into(call, state, folder))).await,
         Action::Boot { limit_s, .. } => Box::pin(bed.boot(call, limit_s)).await,
         Action::Clear => bed.clear(call).await,
         Action::End(_) => Ok(Answer::Done),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ev_api::drill::{DrillBackup, DrillFinding, DrillReport, DrillVerdict, DrillVm};
+use ev_api::drill::{DrillBackup, DrillCopy, DrillFinding, DrillReport, DrillVerdict, DrillVm};
 use ev_core::drill::{self, ChosenVm, Findings, Happened, Promise, TestedBackup, Verdict};
 use ev_core::ids::VmId;
 use ev_core::pool::PoolState;
@@ -22,7 +22,7 @@ pub(super) fn write(
     let state = call.state();
     let promises: Vec<Promise> = findings.tests.iter().map(|(promise, _)| promise.clone()).collect();
     let tests = findings.tests.iter().map(|(promise, happened)| {
-        let evidence = if let Promise::Boot(vm) = promise { evidence.remove(vm) } else { None };
+        let evidence = if let Promise::Boot(vm) | Promise::BootCopy(vm) = promise { evidence.remove(vm) } else { None };
         finding(&state, promise, happened, evidence.unwrap_or_default())
     });
     let mut notes = drill::limits(&state, &promises);
@@ -67,18 +67,21 @@ fn decisive(findings: &Findings, [first, second]: [Promise; 2]) -> Option<&Happe
 
 fn vm_line(findings: &Findings, vm: &ChosenVm) -> DrillVm {
     let verdict = |happened: Option<&Happened>| happened.map_or(DrillVerdict::Skipped, |one| one.verdict().into());
+    let is_copy = findings.of(&Promise::CloneCopy(vm.id)).is_some();
+    let of_disks = Promise::of_disks(vm.id, is_copy);
     let takeover = decisive(findings, [Promise::Takeover(vm.id), Promise::Return(vm.id)]);
     let takeover_note = match (takeover, vm.level) {
         (Some(happened), _) if happened.verdict() == Verdict::Kept => {
             "the guest went to its standby and back".to_owned()
         }
         (Some(happened), _) => happened.to_string(),
+        (None, _) if is_copy => "the VM is a copy from another site".to_owned(),
         (None, Some(Level::Unprotected)) => "at Level 0, no other host takes the VM over".to_owned(),
         (None, Some(level)) => format!("a drill does not restart a Level {} VM on its other host", level.number()),
         (None, None) => "the VM was deleted".to_owned(),
     };
     let backup = |TestedBackup { id, target, unix_ms }| DrillBackup { id: id.0, target, taken: timestamp(unix_ms) };
-    let of_backup = decisive(findings, [Promise::Restore(vm.id), Promise::Boot(vm.id)]);
+    let of_backup = decisive(findings, of_disks.clone());
     DrillVm {
         uuid: vm.id.0,
         name: vm.name.clone(),
@@ -87,8 +90,9 @@ fn vm_line(findings: &Findings, vm: &ChosenVm) -> DrillVm {
         takeover: verdict(takeover),
         takeover_note,
         backup: vm.backup.clone().map(backup),
-        restore: verdict(findings.of(&Promise::Restore(vm.id))),
-        boot: verdict(findings.of(&Promise::Boot(vm.id))),
+        copy: vm.copy.clone().map(|copy| DrillCopy { snapshot: copy.name, taken: timestamp(copy.unix_ms) }),
+        restore: verdict(findings.of(&of_disks[0])),
+        boot: verdict(findings.of(&of_disks[1])),
         backup_note: of_backup.map(Happened::to_string).unwrap_or_default(),
     }
 }

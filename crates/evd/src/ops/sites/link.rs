@@ -153,7 +153,7 @@ pub(super) async fn exchange(stream: &mut Box<dyn Stream>, question: &[u8]) -> i
         }
     };
     let answer = tokio::time::timeout(ANSWER_TIMEOUT, work).await.unwrap_or_else(|late| Err(late.into()));
-    answer.map_err(|error| io::Error::other(format!("the round was interrupted ({})", error.kind())))
+    answer.map_err(|error| io::Error::other(format!("the transfer was interrupted ({})", error.kind())))
 }
 
 /// When the link to each source is free again. All rounds of this host share it.

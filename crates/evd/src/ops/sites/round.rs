@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ev_api::ApiError;
@@ -34,7 +35,7 @@ const BATCHES_PER_S: u64 = 2;
 /// Puts the files of a committed round in their place, and removes those that no round will need. It blocks.
 pub fn settle(call: &Call, vm: VmId) -> Result<(), ApiError> {
     let (state, host, files) = (call.state(), call.member.host, Receiving::of(call.app.vm_state(vm)));
-    let Some(staged) = files.note() else { return files.clear().map_err(failed) };
+    let Some(staged) = files.note().map_err(failed)? else { return files.clear().map_err(failed) };
     if staged.is_committed(&state, vm, host) {
         files.place(staged.snapshot).map_err(failed)?;
         let complete = Command::Snapshot { id: staged.snapshot, change: SnapshotChange::Complete { host } };
@@ -60,7 +61,7 @@ pub fn fetch(call: &Call, round: &Round, pace: &Pace, is_ended: &dyn Fn() -> boo
     call.app.storage.check().map_err(failed)?;
     attempt.may_continue().map_err(failed)?;
     let (remote, _) = runtime.block_on(Remote::find(call, &round.source, attempt.pulling))?;
-    let old = attempt.files.note();
+    let old = attempt.files.note().map_err(failed)?;
     let offer = runtime.block_on(remote.offer(round.wanted(state.pool_id(), old.as_ref())))?;
     let here = state.members.get(&host).ok_or_else(|| refused(Refusal::NoSuchMember))?;
     let config = sites::fit(&state, &offer.hardware, &attempt.pulling.networks, here).map_err(failed)?;
@@ -71,7 +72,7 @@ pub fn fetch(call: &Call, round: &Round, pace: &Pace, is_ended: &dyn Fn() -> boo
         return Err(refused(SiteRefusal::Overtaken(resolve::vm_by_id(&state, round.vm)?.name.clone())));
     }
     let mut link = Paced { attempt: &attempt, pace, stream: runtime.block_on(remote.open(&offer))? };
-    attempt.fetch_boot_files(&mut link, &config).map_err(failed)?;
+    fetch_boot_files(call, &mut link, &config, &attempt.files.scratch()).map_err(failed)?;
     let Counts { changed_bytes, sent_bytes, read_bytes } =
         attempt.fetch_disks(&mut link, &config, &mut staged).map_err(failed)?;
     drop(link);
@@ -89,6 +90,32 @@ pub fn fetch(call: &Call, round: &Round, pace: &Pace, is_ended: &dyn Fn() -> boo
     runtime.block_on(change_vm(call, round.vm, receive))?;
     wait_until(call, |state| state.snapshots.contains_key(&offer.snapshot));
     settle(call, round.vm)
+}
+
+pub(super) fn fetch_whole(
+    link: &mut dyn Link,
+    part: Part,
+    to: &Path,
+    size_bytes: u64,
+) -> Result<(), ev_changes::Error> {
+    let file = &durable::remove_all(to).and_then(|()| File::create_new(to))?;
+    file.set_len(size_bytes)?;
+    Receiver { link, counts: &mut Counts::default(), part, file, size_bytes }.update(Way::FromEmpty, 0, |_| Ok(()))
+}
+
+/// Fetches the kernel and the initrd, unless this host's library has them.
+pub(super) fn fetch_boot_files(
+    call: &Call,
+    link: &mut dyn Link,
+    config: &VmConfig,
+    scratch: &Path,
+) -> Result<(), ev_changes::Error> {
+    let library = &call.app.library;
+    for (part, wanted) in boot_files(config).into_iter().filter(|(_, file)| !library.has(&file.blake3)) {
+        fetch_whole(link, part, scratch, wanted.size_bytes)?;
+        backups::here::move_to_library(library, scratch, &wanted.blake3)?;
+    }
+    Ok(())
 }
 
 struct Attempt<'a> {
@@ -174,21 +201,6 @@ impl Attempt<'_> {
             }
         }
         Ok(is_whole)
-    }
-
-    fn fetch_boot_files(&self, link: &mut dyn Link, config: &VmConfig) -> Result<(), ev_changes::Error> {
-        let (library, path) = (&self.call.app.library, self.files.scratch());
-        for (part, wanted) in boot_files(config).into_iter().filter(|(_, file)| !library.has(&file.blake3)) {
-            let file = &durable::remove_all(&path).and_then(|()| File::create_new(&path))?;
-            file.set_len(wanted.size_bytes)?;
-            Receiver { link, counts: &mut Counts::default(), part, file, size_bytes: wanted.size_bytes }.update(
-                Way::FromEmpty,
-                0,
-                |_| Ok(()),
-            )?;
-            backups::here::move_to_library(library, &path, &wanted.blake3)?;
-        }
-        Ok(())
     }
 
     fn fetch_disks(

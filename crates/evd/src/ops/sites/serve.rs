@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ev_api::ApiError;
@@ -39,6 +39,13 @@ static STREAMS: Semaphore = Semaphore::const_new(64);
 /// The answers that this host prepares at once. Others wait, so that the guests keep the processors and the storage.
 static ANSWERS: Semaphore = Semaphore::const_new(2);
 
+/// When each standby site last reported. That is too often for the pool state.
+static HEARD_UNIX_MS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+
+pub(super) fn heard_unix_ms(site: &str) -> Option<u64> {
+    HEARD_UNIX_MS.lock().unwrap_or_else(PoisonError::into_inner).get(site).copied()
+}
+
 /// The caller's name, while its token is valid.
 fn site(call: &Call) -> Result<&str, ApiError> {
     let is_valid = |site: &str| {
@@ -66,6 +73,7 @@ pub async fn measure(call: &Call) -> Result<BTreeMap<VmId, Measured>, ApiError> 
 
 pub async fn note(call: &Call, mut report: Report) -> Result<(), ApiError> {
     let (site, known) = (site(call)?.to_owned(), catalog(call)?.vms);
+    HEARD_UNIX_MS.lock().unwrap_or_else(PoisonError::into_inner).insert(site.clone(), unix_ms_now());
     report.vms.retain(|vm, _| known.contains_key(vm));
     if !sites::report_is_news(call.state().standby_site(&site).map_err(refused)?, &report) {
         return Ok(());

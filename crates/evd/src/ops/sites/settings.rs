@@ -21,7 +21,7 @@ use crate::ops::Call;
 use crate::ops::alerts::receivers::reseal;
 
 const USUAL_EVERY_S: u64 = 300;
-const EVERY_S: std::ops::RangeInclusive<u64> = 5..=24 * 3_600;
+const EVERY_S: std::ops::RangeInclusive<u64> = 3..=24 * 3_600;
 const USUAL_KEEP: Keep = Keep { last: 3, hourly: 24, daily: 7, weekly: 0, monthly: 0 };
 /// Most states of a copy. The VM's other snapshots need some places too.
 const STATES_MAX: usize = 50;
@@ -145,7 +145,8 @@ fn check(state: &PoolState, pulling: &Pulling, how: &SourceSettings) -> Result<(
     }
     for (there, here) in &how.networks {
         check_name(there.trim()).map_err(refused)?;
-        if state.networks.values().all(|network| network.name != here.trim()) {
+        // A name that is mapped to itself only loses its mapping.
+        if there.trim() != here.trim() && state.networks.values().all(|network| network.name != here.trim()) {
             return invalid("networks", format!("this pool has no network {here}: see ev network-list"));
         }
     }

@@ -24,14 +24,18 @@ pub async fn take(call: &Call, vm: VmId, step: Step) -> Result<(), ApiError> {
             "if this state is damaged, choose an older one: ev standby-start {name} --other-site-is-off --snapshot NAME"
         ))
     };
+    let give_up = |error: ApiError| {
+        error.hint(format!(
+            "if the data that it last had on this site is not needed: ev standby-start {name} --give-up-present"
+        ))
+    };
     match step {
-        Step::Change(change) => change_vm(call, vm, change).await,
-        Step::KeepOwnData { name: snapshot } => {
-            let hint = format!(
-                "if the data that it last had on this site is not needed: ev standby-start {name} --give-up-present"
-            );
-            revert::keep_present(call, vm, &snapshot).await.map_err(|error| error.hint(hint))
+        Step::Change(change @ CustodyChange::Fit { .. }) => {
+            check_own_data(call, vm).await.map_err(give_up)?;
+            change_vm(call, vm, change).await
         }
+        Step::Change(change) => change_vm(call, vm, change).await,
+        Step::KeepOwnData { name: snapshot } => revert::keep_present(call, vm, &snapshot).await.map_err(give_up),
         Step::BeginRevert { id, host, change } => {
             wait_for_record(call, vm, host).await?;
             outcome(revert::prepare(call, vm, Some(id), &BTreeSet::from([host])).await).map_err(older)?;
@@ -43,6 +47,17 @@ pub async fn take(call: &Call, vm: VmId, step: Step) -> Result<(), ApiError> {
             change_vm(call, vm, CustodyChange::Own { id, host, at }).await
         }
     }
+}
+
+/// The next steps replace the disks, so a host must really have the files of their snapshot.
+async fn check_own_data(call: &Call, vm: VmId) -> Result<(), ApiError> {
+    let state = call.state();
+    let custody = state.sites.custody.get(&vm).filter(|custody| custody.has_own_data);
+    let Some((id, kept)) = custody.and_then(|custody| state.snapshot_named(vm, &custody.name_for_own_data())) else {
+        return Ok(());
+    };
+    revert::check_copy(call, id, &kept.hosts.iter().copied().filter(|host| call.member.is_online(*host)).collect())
+        .await
 }
 
 fn outcome(of_hosts: OfHosts) -> Result<(), ApiError> {

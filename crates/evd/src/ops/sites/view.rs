@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use ev_api::site::{
-    CopyState, RoundView, SiteVmView, SitesView, SourceView, StandbyCopyView, StandbySiteView, VmChoice,
+    CopyState, RoundView, SiteVmView, SitesView, SourceView, StandbyCopyView, StandbySiteView, VmChoice, VmSitesView,
 };
 use ev_core::ids::VmId;
 use ev_core::pool::PoolState;
-use ev_core::sites::{Choice, Held, Role, RoundFigures, Source, Stance, Standby, conflicts_with, is_late};
+use ev_core::sites::{Choice, Role, RoundFigures, Source, Stance, Standby, conflicts_with, is_late};
 
 use crate::host::clock::{timestamp, unix_ms_now};
 
@@ -22,6 +22,13 @@ pub fn show(state: &PoolState) -> SitesView {
         sources: sites.sources.iter().map(|(name, source)| of_source(state, name, source)).collect(),
         vms,
     }
+}
+
+pub fn around(state: &PoolState, vm: VmId) -> VmSitesView {
+    let mut copies: Vec<StandbyCopyView> =
+        state.sites.standbys.iter().filter_map(|(name, standby)| on_standby(state, name, standby, vm)).collect();
+    copies.sort_by_key(|copy| std::cmp::Reverse(copy.taken));
+    VmSitesView { here: of_vm(state, vm).filter(|here| here.state != CopyState::Owner).map(Box::new), copies }
 }
 
 fn name_of(state: &PoolState, vm: VmId) -> Option<String> {
@@ -48,22 +55,26 @@ fn by_age(taken_unix_ms: Option<u64>, every_s: Option<u64>) -> CopyState {
     }
 }
 
-fn of_standby(state: &PoolState, name: &str, standby: &Standby) -> StandbySiteView {
-    let copy = |(vm, held): (&VmId, &Held)| {
-        let taken = held.newest.map(|_| held.unix_ms);
-        let how = match (conflicts_with(state, name, *vm), held.is_owner) {
-            (true, _) => CopyState::Conflict,
-            (false, true) => CopyState::Owner,
-            (false, false) => by_age(taken, Some(standby.every_s)),
-        };
-        Some(StandbyCopyView { vm: name_of(state, *vm)?, state: how, taken: taken.map(timestamp) })
+fn on_standby(state: &PoolState, name: &str, standby: &Standby, vm: VmId) -> Option<StandbyCopyView> {
+    let held = standby.copies.get(&vm)?;
+    let taken = held.newest.map(|_| held.unix_ms);
+    let how = match (conflicts_with(state, name, vm), held.is_owner) {
+        (true, _) => CopyState::Conflict,
+        (false, true) => CopyState::Owner,
+        (false, false) => by_age(taken, Some(standby.every_s)),
     };
-    let mut copies: Vec<StandbyCopyView> = standby.copies.iter().filter_map(copy).collect();
+    Some(StandbyCopyView { vm: name_of(state, vm)?, site: name.to_owned(), state: how, taken: taken.map(timestamp) })
+}
+
+fn of_standby(state: &PoolState, name: &str, standby: &Standby) -> StandbySiteView {
+    let mut copies: Vec<StandbyCopyView> =
+        standby.copies.keys().filter_map(|vm| on_standby(state, name, standby, *vm)).collect();
     copies.sort_by(|first, second| first.vm.cmp(&second.vm));
     StandbySiteView {
         name: name.to_owned(),
         choice: of_choice(state, &standby.vms),
         every_s: standby.pool.map(|_| standby.every_s),
+        heard: super::serve::heard_unix_ms(name).filter(|_| standby.pool.is_some()).map(timestamp),
         copies,
     }
 }
@@ -77,6 +88,12 @@ fn of_source(state: &PoolState, name: &str, Source { pulling, seen, .. }: &Sourc
         limit_bytes_per_s: pulling.limit_bytes_per_s,
         networks: pulling.networks.clone(),
         keeps: pulling.keep.to_string(),
+        keep_last: pulling.keep.last,
+        keep_hourly: pulling.keep.hourly,
+        keep_daily: pulling.keep.daily,
+        keep_weekly: pulling.keep.weekly,
+        keep_monthly: pulling.keep.monthly,
+        from_backups: pulling.from_backups.clone(),
         trouble: seen.trouble.clone(),
     }
 }

@@ -42,6 +42,7 @@ pub fn vm_view(state: &PoolState, vm: &Vm, reports: &Reports) -> VmView {
         backup_state,
         boot_proof,
         last_proven_boot,
+        sites: crate::ops::sites::view::around(state, vm.id),
         level: vm.level.number(),
         power,
         desired: desired(vm.desired),
