@@ -16,6 +16,8 @@
   import Vessels from "../parts/Vessels.svelte";
   import VmNote from "../parts/VmNote.svelte";
   import { to } from "../router.svelte";
+  import { capital } from "../words/amounts";
+  import { copyWords } from "../words/copies";
   import { backedUp } from "../words/backups";
   import { lasting, mark, power, weakness } from "../words/vm";
 
@@ -41,7 +43,8 @@
     <Actions {vm} />
     <p class="quiet">
       {power(vm)}{vm.active ? ` on ${vm.active}` : ""}{lasting(vm, store.jobs, store.time)}{vm.moving_to ? `, and moving to ${vm.moving_to}` : ""}.
-      {#if mark(vm) === "part"}<span class="weak">Less protected than promised: {weakness(vm)}.</span>
+      {#if vm.sites?.here}<a href={to("backups", "standby")}>{capital(copyWords(vm.sites.here, store.time))}</a>.
+      {:else if mark(vm) === "part"}<span class="weak">Less protected than promised: {weakness(vm)}.</span>
       {:else if mark(vm) === "bad"}<span class="down">{vm.troubles[0] ?? "It should run."}</span>
       {:else if vm.power === "stopping"}If the guest does not shut down, cut its power.
       {:else if vm.level === 0}If its host fails, it is down until that host is back.

@@ -5,6 +5,7 @@
   import { connection } from "../live/connection.svelte";
   import { hindrance, lacks } from "../rights";
   import { router, to } from "../router.svelte";
+  import { isCopyHere } from "../words/copies";
   import { noMove } from "../words/moves";
   import { quoted } from "../words/quoted";
   import Ask from "./Ask.svelte";
@@ -17,7 +18,7 @@
   /** The address names the dialog, so that alerts and the search can lead to it. If the guest ends meanwhile, no other action comes under the pointer. */
   const open = $derived(router.chosen("do"));
   const show = (what: "start" | "power" | "switch" | "move" | "") => router.choose({ do: what });
-  const off = $derived(hindrance("operator", vm));
+  const off = $derived(hindrance("operator", vm) || (isCopyHere(vm) ? "It belongs to another site." : ""));
   const other = $derived(vm.memory ?? vm.standby);
   const offMove = $derived(off || noMove(vm, connection.store.hosts));
   const noSwitch = $derived(off || (vm.memory ? "" : vm.level === 3 ? `${other ?? "The other host"} does not have its memory yet.` : "Only a VM at Level 3 continues on its other host."));

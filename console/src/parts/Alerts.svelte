@@ -58,7 +58,7 @@
       <Mark kind="part" />
       <div>
         <b>{missing}</b>
-        <p>Only a backup outlasts the loss of all hosts.</p>
+        <p>Only a backup or a standby site outlasts the loss of all hosts.</p>
         <p class="way"><a class="button named" href={to("backups")}>Look at the backups</a></p>
       </div>
     </li>

@@ -1,30 +1,37 @@
-<!-- The last line of the forecast: what backups would leave of each VM. A click lists the VMs. -->
+<!-- The last line of the forecast: what backups and standby sites would leave of each VM. A click lists the VMs. -->
 <script lang="ts">
   import { connection } from "../live/connection.svelte";
   import { to } from "../router.svelte";
-  import { allHostsLost, backupWords, bootWords, recoveryMark, recoveryTally, worstFirst } from "../words/recovery";
+  import { copyWords, isCopyHere } from "../words/copies";
+  import { allHostsLost, backupWords, bootWords, recoveryMark, recoveryTally, standbyTally, worstFirst } from "../words/recovery";
   import Icon from "./Icon.svelte";
   import Mark from "./Mark.svelte";
 
   const store = connection.store;
   let isOpen = $state(false);
+  const own = $derived(store.vms.filter((vm) => !isCopyHere(vm)));
 </script>
 
 <div>
   <button aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}>
     <span><b>{allHostsLost(store.hosts.length)}</b><small>by fire, theft or ransomware</small></span>
     <span class="words">
-      {#each recoveryTally(store.vms) as part (part.kind)}<span><Mark kind={part.kind} size={14} /> {part.words}</span>{/each}
+      {#each [...standbyTally(own, store.time), ...recoveryTally(own)] as part (part.words)}<span>
+          <Mark kind={part.kind} size={14} />
+          {part.words}
+        </span>{/each}
+      {#if own.length < store.vms.length}<span><Mark kind="off" size={14} /> The copies for other sites are lost</span>{/if}
     </span>
     <span class="arrow" class:isOpen><Icon name="down" size={16} /></span>
   </button>
   {#if isOpen}
     <ul>
-      {#each worstFirst(store.vms) as vm (vm.uuid)}
+      {#each worstFirst(own) as vm (vm.uuid)}
         <li>
           <Mark kind={recoveryMark(vm)} size={14} />
           <a href={to("vms", vm.name)}>{vm.name}</a>: {backupWords(vm, store.time)}.
           {#if vm.last_backup}{bootWords(vm, store.time)}.{/if}
+          {(vm.sites?.copies ?? []).map((copy) => `On ${copy.site}: ${copyWords(copy, store.time)}.`).join(" ")}
         </li>
       {/each}
     </ul>

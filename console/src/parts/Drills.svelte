@@ -27,7 +27,7 @@
   const load = async () => (drills = (await ask(api().GET("/v1/drills"))).toReversed());
 </script>
 
-<p>A drill tests takeovers, backups, receivers, private links and the quorum server.</p>
+<p>A drill tests takeovers, backups, copies from other sites, receivers, private links and the quorum server.</p>
 <p>
   <Button off={hindrance("administrator") || (running ? "A drill is under way." : "")} onclick={() => (isPlanning = true)}>
     Plan a drill

@@ -18,7 +18,7 @@
       <small>{one.words}</small>
     </li>
   {:else}
-    <li class="quiet">Nothing.{store.vms.every((vm) => vm.health === "good") ? " All copies are whole." : ""}</li>
+    <li class="quiet">Nothing.{store.vms.every((vm) => vm.health === "good") ? " All replicas are whole." : ""}</li>
   {/each}
 </ul>
 {#if all.length > FIRST}<p class="quiet">and {all.length - FIRST} more</p>{/if}

@@ -21,7 +21,9 @@ export function vmLines(vm: DrilledVm, ended: string): [string, string][] {
     Date.parse(taken) > Date.parse(ended) ? `dated ${taken}` : `${span((Date.parse(ended) - Date.parse(taken)) / 1000)} old`;
   return [
     ["Takeover or restart", `${vm.takeover === "skipped" ? "not tested" : vm.takeover}: ${vm.takeover_note}`],
-    ["Backup", vm.backup ? `${vm.backup.id.slice(0, 8)} from ${vm.backup.target}, ${age(vm.backup.taken)}` : "none was tried"],
+    vm.copy
+      ? ["Copy", `${vm.copy.snapshot}, ${age(vm.copy.taken)}`]
+      : ["Backup", vm.backup ? `${vm.backup.id.slice(0, 8)} from ${vm.backup.target}, ${age(vm.backup.taken)}` : "none was tried"],
     ["Restore and boot", `${vm.restore === "kept" ? "restored" : "not restored"}, ${boot}: ${vm.backup_note}`],
   ];
 }

@@ -1,7 +1,8 @@
-// What would be left of each VM if all hosts were lost: its backup, and the proof that a backup boots.
+// What would be left of each VM if all hosts were lost: its backup, the proof that a backup boots, and its copy on a standby site.
 import type { Vm } from "../api/types";
-import { list, span, when } from "./amounts";
+import { capital, list, span, when } from "./amounts";
 import { backedUp } from "./backups";
+import { ageOf, copyWords, isCopyHere } from "./copies";
 import { byName } from "./order";
 import type { Kind } from "./verdict";
 
@@ -13,12 +14,13 @@ function state(vm: Vm): NonNullable<Vm["backup_state"]> {
   return vm.last_backup ? "good" : (vm.backup_state ?? "unknown");
 }
 
-/** It is certain that the VM has no good backup. */
+/** It is certain that the VM has no good backup. A copy is backed up on its own site. */
 export function lacksBackup(vm: Vm): boolean {
-  return state(vm) === "none" || state(vm) === "damaged";
+  return !isCopyHere(vm) && (state(vm) === "none" || state(vm) === "damaged");
 }
 
 export function backupWords(vm: Vm, now: number): string {
+  if (vm.sites?.here && isCopyHere(vm)) return capital(copyWords(vm.sites.here, now));
   if (vm.last_backup) return backedUp(vm.last_backup, now);
   if (state(vm) === "none") return "No backup";
   return state(vm) === "damaged" ? "All its backups are damaged" : "Backups unknown";
@@ -67,6 +69,17 @@ export function missingBackups(vms: readonly Vm[]): string {
     const names = found.length <= NAMED_MAX ? list(found.map((vm) => vm.name)) : `${found.length} VMs`;
     return found.length ? [`${names} ${found.length === 1 ? "has" : "have"} ${what}.`] : [];
   };
-  const unknown = vms.filter((vm) => state(vm) === "unknown");
+  const unknown = vms.filter((vm) => state(vm) === "unknown" && !isCopyHere(vm));
   return [...sentence(vms.filter(lacksBackup), "no good backup"), ...sentence(unknown, "no known backup yet")].join(" ");
+}
+
+/** `2 can start on depot, at most 4 min old`, for each standby site. */
+export function standbyTally(vms: readonly Vm[], now: number): { kind: Kind; words: string }[] {
+  const copies = vms.flatMap((vm) => vm.sites?.copies ?? []).flatMap(({ site, state, taken }) => (taken ? [{ site, state, taken }] : []));
+  return [...new Set(copies.map((copy) => copy.site))].map((site) => {
+    const its = copies.filter((copy) => copy.site === site);
+    const oldest = its.reduce((a, b) => (Date.parse(a.taken) <= Date.parse(b.taken) ? a : b));
+    const words = `${its.length} can start on ${site}, at most ${ageOf(oldest.taken, now)} old`;
+    return { kind: its.every((copy) => copy.state === "current") ? "good" : "part", words };
+  });
 }

@@ -1,6 +1,7 @@
 // One sentence about the whole pool: is everything safe now?
-import type { Host, PoolObject, Severity, Vm } from "../api/types";
+import type { CopyState, Host, PoolObject, Severity, Vm } from "../api/types";
 import { count, list } from "./amounts";
+import { isCopyHere } from "./copies";
 import { isOut } from "./maintenance";
 
 export type Kind = "good" | "part" | "bad";
@@ -17,6 +18,16 @@ export interface Verdict {
 }
 
 export function verdict(pool: PoolObject, vms: readonly Vm[], hosts: readonly Host[]): Verdict {
+  const own = onThisSite(pool, vms, hosts);
+  const having = (state: CopyState): Vm[] => vms.filter(({ sites }) => sites?.here?.state === state || sites?.copies.some((copy) => copy.state === state));
+  if (own.kind === "bad") return own;
+  if (having("conflict").length) return { ...own, kind: "bad", strong: `Two sites claim ${names(having("conflict"))}.`, soft: "You must choose one of them." };
+  if (vms.length > 0 && vms.every(isCopyHere)) own.strong = `This site has ${count(vms.length, "copy", "copies")} for a failover.`;
+  const behind = [...new Set([...having("late"), ...having("no-copy")])];
+  return behind.length && own.kind === "good" ? { ...own, kind: "part", soft: `${names(behind)} ${behind.length === 1 ? "has" : "have"} no current copy.` } : own;
+}
+
+function onThisSite(pool: PoolObject, vms: readonly Vm[], hosts: readonly Host[]): Verdict {
   const wanted = vms.filter((vm) => vm.desired !== "shutdown" && vm.desired !== "force-off");
   const down = wanted.filter((vm) => vm.health === "down");
   const starting = wanted.filter((vm) => vm.health !== "down" && vm.power === "starting");
@@ -68,7 +79,8 @@ const PAST: [RegExp, string][] = [
   [/ runs?\.$/, " ran"],
   [/ is (\w+)\.$/, " was $1"],
   [/ are (\w+|shut down)\.$/, " were $1"],
-  [/ has (no master|no VMs yet)\.$/, " had $1"],
+  [/ has (no master|no VMs yet|.* for a failover)\.$/, " had $1"],
+  [/ claim (.*)\.$/, " claimed $1"],
 ];
 
 /** The same when the pool is not heard any more. `at` is the time of its last news. */

@@ -2,6 +2,7 @@
 import type { Devices, Extras, Disk, Job, LibraryFile, Replica, Vm } from "../api/types";
 import type { Kind } from "./verdict";
 import { share, span } from "./amounts";
+import { isCopyHere } from "./copies";
 
 const POWER: Record<Vm["power"], string> = {
   off: "Shut down",
@@ -13,7 +14,7 @@ const POWER: Record<Vm["power"], string> = {
 };
 
 export function power(vm: Vm): string {
-  return POWER[vm.power];
+  return isCopyHere(vm) ? "Copy for a failover" : POWER[vm.power];
 }
 
 /** If a role is for a label, its object begins with this, as in `label=shop`. No name of a VM can begin with it. */
@@ -40,7 +41,7 @@ export function lasting(vm: Vm, jobs: readonly Job[], now: number): string {
 }
 
 export function mark(vm: Vm): Kind | "off" {
-  if (vm.health === "down") return "bad";
+  if (vm.health === "down" || vm.sites?.here?.state === "conflict") return "bad";
   if (vm.health === "degraded") return "part";
   return vm.power === "off" ? "off" : "good";
 }

@@ -1,0 +1,30 @@
+<!-- Chooses the VMs of a failover. -->
+<script lang="ts">
+  let { vms, chosen = $bindable() }: { vms: { vm: string; words: string; isReady: boolean }[]; chosen: string[] } = $props();
+</script>
+
+<fieldset>
+  <legend>VMs</legend>
+  {#each vms as { vm, words, isReady } (vm)}
+    <label><input type="checkbox" value={vm} disabled={!isReady} bind:group={chosen} /> <span><b>{vm}</b>: {words}</span></label>
+  {/each}
+</fieldset>
+
+<style>
+  fieldset {
+    grid-column: 1 / -1;
+    margin: 0;
+    padding: 0;
+    border: 0;
+  }
+  fieldset label {
+    display: flex;
+    align-items: center;
+    gap: 8px;
+    padding: 4px 0;
+    font-weight: inherit;
+  }
+  fieldset input {
+    width: auto;
+  }
+</style>
