@@ -75,6 +75,14 @@ impl TestLab {
         Self::with(2, 1, Some(programs()), Some(qemu.program()), None)
     }
 
+    /// The same with three hosts and no quorum server, for [`crate::Sites`].
+    ///
+    /// # Panics
+    /// If the lab does not come up.
+    pub fn sites_with(qemu: &ChangedQemu) -> Self {
+        Self::with(3, 0, Some(programs()), Some(qemu.program()), None)
+    }
+
     /// Hosts without daemons.
     ///
     /// # Panics

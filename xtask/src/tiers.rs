@@ -4,7 +4,7 @@
 //! list only if its kind of fault is not in it yet: the run must end within 90 minutes on a machine that is four times slower than usual.
 
 /// What the scenario covers, and the name of its test below `tests/tests/scenarios/`.
-const EACH_CHANGE: [(&str, &str); 27] = [
+const EACH_CHANGE: [(&str, &str); 28] = [
     ("Level 1, a dead host", "level1_failover::a_level_1_guest_is_restarted_on_the_other_host"),
     (
         "Level 2, a dead host",
@@ -19,6 +19,7 @@ const EACH_CHANGE: [(&str, &str); 27] = [
     ("snapshots", "snapshots::a_snapshot_is_the_same_on_both_hosts_and_the_guest_goes_back_to_it"),
     ("backups", "backups::a_backup_reads_little_after_a_takeover_and_is_restored_in_both_ways"),
     ("a lost last replica", "backups::restores::a_backup_is_restored_over_a_vm_whose_files_are_damaged_or_gone"),
+    ("a lost site", "standby_site::failover::an_old_site_that_returns_is_a_conflict_and_its_writes_stay_as_a_snapshot"),
     ("cut networks", "networks::all_networks_between_the_hosts_cut_leave_one_owner_that_goes_on"),
     ("a power failure of both hosts", "hosts::both_hosts_killed_at_once_come_back_by_themselves_with_everything"),
     ("a frozen host", "hosts::a_host_frozen_past_its_lease_does_no_harm_when_it_thaws"),

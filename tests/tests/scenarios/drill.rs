@@ -50,7 +50,7 @@ pub fn assert_found<'a>(report: &'a DrillReport, promise: &str, verdict: DrillVe
 }
 
 /// The test guest's QEMU and its disk servers.
-fn test_processes(lab: &TestLab, host: &str) -> Vec<String> {
+pub fn test_processes(lab: &TestLab, host: &str) -> Vec<String> {
     let is_of_drill = |folder: &String| {
         let line = fs::read_to_string(format!("{folder}/cmdline")).unwrap_or_default();
         line.contains("evenkeel-drill-") || line.contains("qemu-storage-daemon")
@@ -58,7 +58,7 @@ fn test_processes(lab: &TestLab, host: &str) -> Vec<String> {
     lab.processes(host).unwrap().iter().map(|process| format!("/proc/{}", process.pid)).filter(is_of_drill).collect()
 }
 
-fn has_leftovers(lab: &TestLab, host: &str) -> bool {
+pub fn has_leftovers(lab: &TestLab, host: &str) -> bool {
     let (plan, mut find) = (lab.plan(), lab.command(host, "find").unwrap());
     let node = plan.node(host).unwrap();
     find.arg(plan.state_dir(node).join("vms/")).arg(plan.run_dir(node)).args(["-mindepth", "1", "-name", "drill*"]);

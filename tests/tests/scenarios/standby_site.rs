@@ -1,6 +1,7 @@
 //! A standby site. [`Sites`] has the two pools.
 
 mod copies;
+mod drill;
 mod failover;
 mod series;
 

@@ -368,3 +368,18 @@ fn a_guest_of_release_0_2_is_taken_over_between_both_releases() {
     take_over(&lab, &mut hosts, 1, &guests);
     guests.have_missed_nothing(&lab);
 }
+
+#[test]
+fn a_pool_of_release_0_2_is_refused_as_the_source_of_a_standby_site() {
+    let lab = TestLab::bare(2);
+    let office = install_host(&lab, "h1", |machine, package| machine.install_released("cae0c16", package));
+    let depot = install_host(&lab, "h2", Machine::install);
+    office.ok("ev pool-create office");
+    depot.ok("ev pool-create depot");
+    let token = json(&office, "ev token-create").unwrap()["token"].to_string();
+    let address = lab.plan().node("h1").unwrap().address(Network::Management).unwrap();
+    let refusal = depot
+        .run(&format!("echo {token} >/run/token; ev standby-add office {address} --secret-file /run/token"))
+        .unwrap_err();
+    assert!(refusal.contains("too old") && refusal.contains("ev pool-upgrade"), "{refusal}");
+}

@@ -130,9 +130,12 @@ pub enum Bench {
         /// Seconds between two rounds
         #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(30..=300))]
         every: u64,
-        /// Compare the round with this number with round 10 instead. Each takes at least five seconds
+        /// Compare the round with this number with round 10 instead. Each takes at least three seconds
         #[arg(long, conflicts_with = "every", value_parser = clap::value_parser!(u64).range(10..))]
         rounds: Option<u64>,
+        /// The writes of these rounds are scattered over this much of the disk
+        #[arg(long, default_value_t = 256, requires = "rounds", value_parser = clap::value_parser!(u64).range(1..=256))]
+        area_mib: u64,
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
@@ -200,7 +203,7 @@ pub fn run(bench: &Bench, build: Build) -> Result<()> {
             mirror::run(*output, peer, case, if *quick { mirror::QUICK_ROUNDS } else { *rounds })
         }
         Bench::Backup { output } => backup::run(*output),
-        Bench::Standby { every, rounds, output } => standby::run(*every, *rounds, *output),
+        Bench::Standby { every, rounds, area_mib, output } => standby::run(*every, *rounds, *area_mib, *output),
         Bench::Snapshot { output } => snapshot::run(*output),
         Bench::Watched { rounds, output } => watched::run(*rounds, *output),
         Bench::Api { hosts, vms, output } => busy_pool::measure(

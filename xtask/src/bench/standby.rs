@@ -19,12 +19,12 @@ const LIMITS: [[&str; 2]; 8] = [
 ];
 const LIMITS_OF_SERIES: [[&str; 2]; 1] = [["last_round_to_round_10", "2"]];
 
-pub fn run(every_s: u64, rounds: Option<u64>, output: Output) -> Result<()> {
+pub fn run(every_s: u64, rounds: Option<u64>, area_mib: u64, output: Output) -> Result<()> {
     lab::build()?;
     heading("copying a VM to a standby site");
-    let (what, number, limits) =
-        rounds.map_or(("every", every_s, &LIMITS[..]), |rounds| ("rounds", rounds, &LIMITS_OF_SERIES));
-    let measured = figures(&lab::printed(lab::program("ev-standby")?.args([what, &number.to_string()]))?)?;
+    let (numbers, limits) =
+        rounds.map_or((vec![every_s], &LIMITS[..]), |rounds| (vec![rounds, area_mib], &LIMITS_OF_SERIES));
+    let measured = figures(&lab::printed(lab::program("ev-standby")?.args(numbers.iter().map(u64::to_string)))?)?;
     print(&measured, output);
     let value = |side: &str| {
         measured

@@ -73,7 +73,11 @@ impl Forecast {
             Fault::Cut(links) => links.first().filter(|_| links.len() == 1).and_then(|link| of_link(*link)),
             Fault::BadLink(link, _) => of_link(*link),
             Fault::Unplugged(host) => self.of_network(NetworkKind::Management, Some(host), ""),
-            Fault::RenamedUplink(_) | Fault::Crash(..) | Fault::BadTarget(_) => None,
+            Fault::RenamedUplink(_)
+            | Fault::Crash(..)
+            | Fault::BadTarget(_)
+            | Fault::DeadStandbySite
+            | Fault::CutStandbySite => None,
         }
     }
 
@@ -175,12 +179,12 @@ pub fn folder(site: &Site<'_>, host: &str, vm: &VmView) -> PathBuf {
     plan.state_dir(plan.node(host).expect("a host of the lab")).join(format!("vms/{}", vm.uuid))
 }
 
-fn copy(site: &Site<'_>, host: &str, vm: &VmView, snapshot: &SnapshotView) -> PathBuf {
+pub fn copy(site: &Site<'_>, host: &str, vm: &VmView, snapshot: &SnapshotView) -> PathBuf {
     folder(site, host, vm).join(format!("snapshots/{}/disk-0.raw", snapshot.uuid))
 }
 
 /// Returns the count of writes in a raw disk, which must be one of `counts`.
-fn check_file(path: &Path, counts: &RangeInclusive<u64>) -> u64 {
+pub fn check_file(path: &Path, counts: &RangeInclusive<u64>) -> u64 {
     let mut bytes = vec![0; BLOCK_BYTES * usize::try_from(SLOTS).expect("a small number")];
     let read = File::open(path).and_then(|mut file| file.read_exact(&mut bytes));
     read.unwrap_or_else(|error| panic!("{} is listed, and can't be read: {error}", path.display()));

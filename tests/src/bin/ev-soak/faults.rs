@@ -7,6 +7,7 @@ use fastrand::Rng;
 
 use crate::checks::Forecast;
 use crate::site::HOSTS;
+use crate::standby;
 use crate::target::Damage;
 
 pub const QUORUM_SERVER: &str = "q1";
@@ -24,6 +25,8 @@ pub enum Fault {
     BadLink(Network, Flaw),
     Crash(&'static str, &'static str),
     BadTarget(Damage),
+    DeadStandbySite,
+    CutStandbySite,
 }
 
 impl Fault {
@@ -31,7 +34,7 @@ impl Fault {
     pub fn choose(rng: &mut Rng, target: &Path, forecast: Option<&Forecast>) -> Self {
         let host = rng.choice(HOSTS).expect("two");
         let link = rng.choice([Network::Private1, Network::Private2]).expect("two");
-        match rng.u8(..19) {
+        match rng.u8(..21) {
             0..=2 => Self::PowerCut(vec![host]),
             3 => Self::PowerCut(HOSTS.to_vec()),
             4 => Self::PowerCut([&HOSTS[..], &[QUORUM_SERVER]].concat()),
@@ -45,7 +48,9 @@ impl Fault {
             9 => Self::Cut(vec![Network::Management, Network::Private1, Network::Private2]),
             10 => Self::Unplugged(host),
             11 | 12 => Self::BadLink(link, if rng.bool() { Flaw::NoJumboFrames } else { Flaw::Loss(5) }),
-            17.. => Self::RenamedUplink(host),
+            17 | 18 => Self::RenamedUplink(host),
+            19 => Self::DeadStandbySite,
+            20 => Self::CutStandbySite,
             14..17 => Self::BadTarget(Damage::choose(rng, target)),
             _ => Self::Crash(host, if rng.bool() { "evd" } else { "ev-am" }),
         }
@@ -62,6 +67,7 @@ impl Fault {
             Self::BadLink(..) => "link that drops frames",
             Self::Crash(..) => "crashed program",
             Self::BadTarget(_) => "damaged backup target",
+            Self::DeadStandbySite | Self::CutStandbySite => "lost standby site",
         }
     }
 
@@ -83,6 +89,8 @@ impl Fault {
             }
             Self::RenamedUplink(host) => rename(lab, host, [UPLINK, "renamed"]),
             Self::Crash(host, program) => lab.kill_program(host, program).map(drop),
+            Self::DeadStandbySite => lab.kill(standby::HOST),
+            Self::CutStandbySite => lab.unplug(standby::HOST, Network::Management),
             Self::BadTarget(damage) => {
                 damage.begin().expect("the target's files can be changed");
                 Ok(())
@@ -101,6 +109,8 @@ impl Fault {
             }
             Self::RenamedUplink(host) => rename(lab, host, ["renamed", UPLINK]),
             Self::Crash(..) => Ok(()),
+            Self::DeadStandbySite => lab.start(standby::HOST),
+            Self::CutStandbySite => lab.plug(standby::HOST, Network::Management),
             Self::BadTarget(damage) => {
                 damage.end().expect("the target gets its files back");
                 Ok(())

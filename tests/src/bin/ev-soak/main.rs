@@ -15,6 +15,7 @@ mod operations;
 mod pager;
 mod second_fault;
 mod site;
+mod standby;
 mod target;
 
 use std::collections::BTreeMap;
@@ -40,7 +41,7 @@ fn main() {
     let number = |place: usize| std::env::args().nth(place).and_then(|text| text.parse::<u64>().ok());
     let (minutes, seed) = number(1).zip(number(2)).expect("usage: ev-soak MINUTES SEED");
     TestLab::remove_all_at_ctrl_c();
-    let lab = TestLab::up(2, 1);
+    let lab = TestLab::up(3, 1);
     let (mut site, mut rng) = (Site::build(&lab), Rng::with_seed(seed));
     let (begin, mut counts) = (Instant::now(), BTreeMap::<String, usize>::new());
     let mut number = 0;
@@ -50,6 +51,7 @@ fn main() {
         for happened in round(&mut site, &mut rng, number) {
             *counts.entry(happened).or_default() += 1;
         }
+        *counts.entry("copies on the standby site that were checked".to_owned()).or_default() += standby::check(&site);
     }
     operations::restore_all(&site);
     checks::compare_replicas(&site);

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use ev_api::snapshot::SnapshotView;
 use ev_api::vm::VmView;
-use ev_tests::{Pool, TestLab, TinyImage, eventually};
+use ev_tests::{Pool, Sites, TestLab, TinyImage, eventually};
 use serde::de::DeserializeOwned;
 
 use crate::guest::Guest;
 use crate::pager::Pager;
+use crate::standby;
 
 pub const HOSTS: [&str; 2] = ["h1", "h2"];
 /// For anything that the pool must do without a person.
@@ -38,7 +39,8 @@ impl<'a> Site<'a> {
     pub fn build(lab: &'a TestLab) -> Self {
         let guests =
             vec![Guest::new("plain", "10.10.3.31"), Guest::new("fast", "10.10.3.32"), Guest::new(OWN, "10.10.3.33")];
-        let pool = Pool::create(lab);
+        let sites = Sites::create(lab);
+        let pool = sites.pool;
         let site = Self {
             lab,
             pool,
@@ -61,6 +63,7 @@ impl<'a> Site<'a> {
         site.create(1, &["--disk", "32M", "--host", "h2", "--storage", "fast"], "2");
         site.create(2, &["--existing-disk", &first, "--replica", &second], "2");
         site.add_backup_target();
+        standby::add(sites, &site.guests);
         site
     }
 

@@ -24,12 +24,12 @@ fn number(count: u64) -> f64 {
 }
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let numbers: Vec<u64> = std::env::args().skip(1).map(|text| text.parse().expect("a number")).collect();
     TestLab::remove_all_at_ctrl_c();
-    let figures = match (arguments.first().map(String::as_str), arguments.get(1).and_then(|text| text.parse().ok())) {
-        (Some("every"), Some(seconds)) => database::measure(seconds),
-        (Some("rounds"), Some(rounds)) => series::measure(rounds),
-        _ => panic!("usage: ev-standby every SECONDS | rounds NUMBER"),
+    let figures = match numbers[..] {
+        [every_s] => database::measure(every_s),
+        [rounds, area_mib] => series::measure(rounds, area_mib),
+        _ => panic!("usage: ev-standby EVERY_S | ROUNDS AREA_MIB"),
     };
     println!("{}", serde_json::json!(figures));
 }

@@ -8,15 +8,20 @@ use super::{KVM, LIMIT, protected};
 use crate::level3::proof::is_not_protected_because;
 use crate::processors::{alert, levels};
 
-const WITHOUT_AVX2: &str = r#"export LD_PRELOAD="$folder/without_avx2.so $LD_PRELOAD""#;
+pub const WITHOUT_AVX2: &str = r#"export LD_PRELOAD="$folder/without_avx2.so $LD_PRELOAD""#;
 const TRIAL_HANGS: &str = r#"case "$*" in *isa-debug-exit*) exec sleep 3600;; esac"#;
 const TRIAL_FAILS: &str = "kvm-trial-fails";
 
-#[test]
-fn a_guest_gets_x86_64_v3_and_a_lost_feature_raises_an_alert_and_new_vms_get_a_model_of_both_hosts() {
+pub fn qemu_with_library() -> ChangedQemu {
     let qemu = ChangedQemu::default();
     let library = programs().with_file_name("debug/examples/libwithout_avx2.so");
     qemu.put("without_avx2.so", &std::fs::read(library).expect("the tests' examples are built"));
+    qemu
+}
+
+#[test]
+fn a_guest_gets_x86_64_v3_and_a_lost_feature_raises_an_alert_and_new_vms_get_a_model_of_both_hosts() {
+    let qemu = qemu_with_library();
     let lab = TestLab::up_with(&qemu);
     let (system, stream) = protected(&lab, Pool::create(&lab));
     let (pool, first) = (system.pool, system.pool.vm("h1", system.vm).cpu_model);

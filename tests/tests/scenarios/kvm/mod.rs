@@ -7,6 +7,7 @@ mod hosts;
 mod iscsi;
 mod raising;
 mod slow_disks;
+mod standby_site;
 mod takeovers;
 mod vlan;
 

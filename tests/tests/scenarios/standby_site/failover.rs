@@ -79,6 +79,8 @@ fn an_old_site_that_returns_is_a_conflict_and_its_writes_stay_as_a_snapshot() {
     sites.add("h3", "--every 1h");
     sites.first_round("h3");
     ask(&lab, "later data", |guest| guest.fill(AT_MIB + 16, 1, 2));
+    sites.wait_for("h1", "pool-show", "shop can start on the standby site depot: its copy is", true);
+    assert!(sites.ok("h3", "vm-list").contains("off (copy)"));
     lab.kill("h1").unwrap();
 
     sites.refused("h3", "standby-start --all", "--other-site-is-off");
@@ -138,6 +140,8 @@ fn a_database_loses_no_row_by_plan_and_is_whole_after_a_disaster() {
     load.wait_for_more(100, limit);
     let acknowledged = load.acknowledged();
     sites.next_round("h3");
+    let report = sites.ok("h3", "drill --yes --boot-seconds 900");
+    assert!(report.contains("passed: 2 of 2"), "{report}");
     lab.kill("h1").unwrap();
     load.stop();
     sites.ok("h3", "standby-start shop --other-site-is-off --yes --wait --timeout 120");
@@ -147,13 +151,40 @@ fn a_database_loses_no_row_by_plan_and_is_whole_after_a_disaster() {
 }
 
 #[test]
-fn a_conflict_leads_to_the_copies_in_the_console() {
+fn vms_start_in_their_order_or_from_an_older_state_and_a_vm_without_a_copy_is_named() {
+    let lab = TestLab::up(3, 0);
+    let sites = Sites::create(&lab);
+    sites.create_tiny("");
+    for (name, order) in [("app", 2), ("db", 1)] {
+        sites.ok("h1", &format!("vm-create {name} --memory 64 --disk 8M"));
+        sites.ok("h1", &format!("vm-set {name} --start-order {order}"));
+    }
+    sites.ok("h1", "vm-start shop");
+    ask(&lab, "data", |guest| guest.fill(AT_MIB, 1, 1));
+    sites.add("h3", "--every 10s --keep-last 50");
+    sites.first_round("h3");
+    ask(&lab, "ransomware", |guest| guest.fill(AT_MIB, 1, 2));
+    sites.ok("h1", "network-add plant");
+    sites.ok("h1", "vm-create late --memory 64 --disk 8M --nic plant");
+    sites.next_round("h3");
+    sites.wait_for("h3", "standby-list", "the network plant", true);
+    lab.kill("h1").unwrap();
+
+    let start = "standby-start --other-site-is-off --yes --wait --timeout 300";
+    sites.ok("h3", &format!("{start} shop --snapshot {}", sites.states("h3")[0].name));
+    ask(&lab, "the older data", |guest| guest.check(AT_MIB, 1, 1));
+    sites.refused("h3", &format!("{start} --all"), "they have no copy: late");
+    let [db, app] = ["db", "app"].map(|name| {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", lab.qemu_of("h3", name))).unwrap();
+        stat.rsplit(") ").next().unwrap().split(' ').nth(19).unwrap().parse::<u64>().unwrap()
+    });
+    assert!(db < app, "their QEMUs have started at the ticks {db} and {app}");
+}
+
+#[test]
+fn the_consoles_set_a_standby_site_up_fail_over_and_back_and_end_a_conflict() {
     let lab = TestLab::up(3, 0);
     let sites = Sites::create(&lab);
     sites.ok("h1", "vm-create shop --memory 64 --disk 8M");
-    sites.add("h3", "");
-    sites.first_round("h3");
-    sites.ok("h3", "standby-start shop --other-site-is-off --yes --wait --timeout 120");
-    sites.wait_for("h1", "alert-list --output json", "sites-conflict", true);
-    ev_tests::use_console(&lab, "h1", sites.pool, "anna", "standby.js", "");
+    ev_tests::use_console(&lab, "h2", sites.pool, "anna", "standby.js", "");
 }
