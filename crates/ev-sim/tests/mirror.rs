@@ -152,3 +152,8 @@ fn power_may_be_cut_after_every_second_event_of_a_protected_guest() {
         assert!(confirmed > 10_000 && went_on > 500 && behind > 500, "the cuts do not come while it is protected");
     }
 }
+
+#[test]
+fn a_read_may_fail_if_the_only_good_storage_is_repaired_after_it_has_failed_that_read() {
+    _ = run_with_aimed_faults(1_798_904_276_000_882);
+}

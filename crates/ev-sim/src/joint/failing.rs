@@ -24,7 +24,7 @@ impl World {
     pub(super) fn repair_disk(&mut self, index: usize) {
         if self.nodes[index].storage.disk.failed {
             self.trace(|| format!("the disk of host {index} is repaired"));
-            self.nodes[index].storage.repair_disk();
+            self.nodes[index].storage.repair_disk(self.now_ms);
         }
     }
 

@@ -156,8 +156,10 @@ impl Host {
     }
 
     /// A disk that failed works again: its file system was mounted again. To be called while no process has it open.
-    pub fn repair_disk(&mut self) {
+    pub fn repair_disk(&mut self, now: u64) {
         if std::mem::take(&mut self.disk.failed) {
+            // The answer about a failed operation may still be under way.
+            self.trouble_at = now;
             self.kept_instance = None;
         }
     }

@@ -271,7 +271,7 @@ impl World {
         if !host.powered {
             host.powered = true;
         } else if host.process.is_none() {
-            host.repair_disk();
+            host.repair_disk(self.now);
             self.start_process(place);
         } else if (self.hosts[place].disk.failed || self.may_return(place)) && self.rng.per_mille(100) {
             self.kill_process(place);
@@ -290,8 +290,10 @@ impl World {
             if self.hosts[place].disk.failed || self.may_return(place) {
                 self.kill_process(place);
             }
-            self.hosts[place].repair_disk();
-            self.hosts[place].disk.bad.clear();
+            self.hosts[place].repair_disk(self.now);
+            if !std::mem::take(&mut self.hosts[place].disk.bad).is_empty() {
+                self.hosts[place].trouble_at = self.now;
+            }
             self.hosts[place].frozen_until = 0;
             self.hosts[place].disk_stalled_until = 0;
             self.hosts[place].powered = true;
