@@ -18,7 +18,7 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
-#[expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
+#[expect(clippy::as_conversions, clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
 fn number(count: u64) -> f64 {
     count as f64
 }
