@@ -19,6 +19,8 @@
   let chosen = $state(untrack(() => vms.filter((one) => one.isReady && hasOneSource).map((one) => one.vm)));
   let isDisaster = $state(false);
   let older = $state("");
+  let compares = $state(false);
+  const compare = $derived(compares && !isDisaster);
   let typed = $state("");
   let isDone = $state(false);
   const snapshot = $derived((isDisaster && older.trim()) || null);
@@ -29,7 +31,7 @@
     return isDisaster && typed.trim().toLowerCase() !== "off" ? "Confirm that the other site is off." : "";
   }
   async function send(): Promise<Done> {
-    const done = await ask(api().POST("/v1/sites/start", { body: { vms: chosen, other_site_is_off: isDisaster, snapshot } }));
+    const done = await ask(api().POST("/v1/sites/start", { body: { vms: chosen, other_site_is_off: isDisaster, snapshot, compare } }));
     isDone = true;
     return done;
   }
@@ -55,12 +57,17 @@
       {#if isDisaster}
         <label>Older state <input bind:value={older} /><small>The name of a snapshot, for one VM. Empty: the newest</small></label>
         <label>To confirm, type “off” <input autocomplete="off" bind:value={typed} /></label>
+      {:else}<label>
+          Compare first <select bind:value={compares}>
+            <option value={false}>A part of the data</option><option value={true}>All data</option>
+          </select><small>The VMs stay off meanwhile</small>
+        </label>
       {/if}
     </Form>
     <small>
       The same as a command: <code>
         ev standby-start {chosen.join(" ")}
-        {isDisaster ? "--other-site-is-off" : ""}
+        {isDisaster ? "--other-site-is-off" : compare ? "--compare" : ""}
         {snapshot ? `--snapshot ${quoted(snapshot)}` : ""}
       </code>
     </small>

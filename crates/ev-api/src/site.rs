@@ -209,4 +209,6 @@ pub struct SiteStart {
     pub snapshot: Option<String>,
     /// Lets a start continue although no snapshot can keep the data with which the VM last ran here.
     pub give_up_present: bool,
+    /// A planned start first compares all data with the other site, and fetches what differs.
+    pub compare: bool,
 }

@@ -184,6 +184,10 @@ impl Receiver<'_> {
             .ok()
             .filter(|data| data.len() == expected)
             .ok_or(Error::Damaged)?;
+        // A write to its end would hide that the file was cut short.
+        if self.file.metadata()?.len() != self.size_bytes {
+            return Err(io::Error::other("its file has changed its size").into());
+        }
         let mut rest = data.as_slice();
         for range in ranges {
             let (own, later) = rest.split_at(length(range));

@@ -166,3 +166,11 @@ fn one_of_the_turns_finds_a_rotten_block() {
         assert_eq!((9..13).filter(differs).count(), 1, "{offset}");
     }
 }
+
+#[test]
+fn a_copy_that_is_cut_short_during_the_transfer_does_not_get_its_size_back() {
+    let pair = Pair::new((8_192, &[(0, 8_192, 1)]), (8_192, &[(4_096, 4_096, 2)]));
+    let cut = |answer| pair.copy.set_len(0).map(|()| answer);
+    assert!(pair.with(cut, |receiver| receiver.update(Way::FromBase, 0, |_| Ok(()))).0.is_err());
+    assert_eq!(pair.copy.metadata().unwrap().len(), 0);
+}

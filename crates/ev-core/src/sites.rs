@@ -17,7 +17,7 @@ pub use alerts::{conflicts_with, is_late};
 pub use hardware::{Misfit, fit};
 pub use messages::{Catalog, Described, Entry, Holding, Offer, OfferWanted, Report, Stance};
 pub use offer::{OfferPlan, catalog, host_for, may_read, plan_offer, report_is_news};
-pub use round::{Beginning, Round, Staged, due_round, expired, receiving_host, report};
+pub use round::{Beginning, Round, Staged, due_round, expired, receiving_host, report, unplaced};
 pub use start::{Step, next_step};
 
 pub use crate::pool::sites::custody::{Custody, CustodyChange, Received, Role, RoundFigures, SiteNews};

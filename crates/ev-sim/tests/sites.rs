@@ -25,3 +25,8 @@ fn the_unfinished_snapshot_of_an_earlier_attempt_holds_up_no_start() {
 fn the_state_of_a_cancelled_start_expires() {
     run(1_380, &mut Summary::default());
 }
+
+#[test]
+fn a_damaged_state_is_no_base_for_the_way_back() {
+    run(385, &mut Summary::default());
+}

@@ -1,6 +1,7 @@
 //! A standby site. [`Sites`] has the two pools.
 
 mod copies;
+mod damage;
 mod drill;
 mod failover;
 mod series;

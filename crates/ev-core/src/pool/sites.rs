@@ -256,7 +256,7 @@ impl PoolState {
     fn note_report(&mut self, unix_ms: u64, site: &str, report: &Report) -> Result<Outcome, Refusal> {
         let standby = self.standby_site(site)?;
         standby.check_pool(report.pool)?;
-        let held = |vm: &VmId, &Holding { is_owner, newest, age_ms }: &Holding| {
+        let held = |vm: &VmId, &Holding { is_owner, newest, age_ms, .. }: &Holding| {
             let known = standby.copies.get(vm).filter(|known| (known.is_owner, known.newest) == (is_owner, newest));
             known.copied().unwrap_or(Held { is_owner, newest, unix_ms: unix_ms.saturating_sub(age_ms) })
         };

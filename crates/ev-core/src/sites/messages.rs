@@ -61,6 +61,9 @@ pub struct Holding {
     pub is_owner: bool,
     pub newest: Option<SnapshotId>,
     pub age_ms: u64,
+    /// The standby site can't fetch the next state.
+    #[serde(default)]
+    pub is_hindered: bool,
 }
 
 /// The standby asks for a snapshot.

@@ -73,7 +73,8 @@ pub fn may_read<'a>(state: &'a PoolState, site: &str, id: SnapshotId, as_base: b
     let vm = state.vms.get(&snapshot.vm)?;
     let is_own = snapshot.purpose == SnapshotPurpose::Standby && slots(site).contains(&snapshot.name);
     let custody = state.sites.custody.get(&vm.id).filter(|custody| as_base && custody.partner == standby.pool);
-    let is_received = custody.is_some_and(|custody| custody.received.iter().any(|one| one.id == id));
+    let is_received =
+        custody.is_some_and(|custody| custody.received.iter().any(|one| one.id == id && !one.is_unreadable));
     (standby.vms.has(vm.id, &vm.labels) && snapshot.is_complete() && (is_own || is_received)).then_some(snapshot)
 }
 

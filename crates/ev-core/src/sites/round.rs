@@ -101,14 +101,21 @@ pub fn receiving_host(state: &PoolState, vm: VmId, is_online: impl Fn(HostId) ->
     hosts.find(|host| known.hosts.contains(host) && is_online(*host) && !state.is_at_rest(*host))
 }
 
+/// The state of a committed round whose files this host has not put in their place yet.
+#[must_use]
+pub fn unplaced(state: &PoolState, vm: VmId, host: HostId) -> Option<SnapshotId> {
+    let id = state.sites.custody.get(&vm)?.received.last()?.id;
+    let last = state.snapshots.get(&id)?;
+    (last.is_listed() && last.hosts.is_empty() && last.unfinished.contains(&host)).then_some(id)
+}
+
 /// Only this site's clock and people make a round due. Otherwise the source could push good states out of the retention.
 #[must_use]
 pub fn due_round(state: &PoolState, vm: VmId, host: HostId, unix_ms: u64) -> Option<Round> {
     let custody = state.sites.custody.get(&vm)?;
     let (name, source) = state.source_of(vm)?;
     let seen = source.seen.vms.get(&vm).filter(|seen| seen.obstacle.is_none())?;
-    let last = custody.received.last().and_then(|last| state.snapshots.get(&last.id));
-    let is_placing = last.is_some_and(|last| last.is_listed() && last.unfinished.contains(&host));
+    let is_placing = unplaced(state, vm, host).is_some();
     let is_due = state.newest_received(vm).is_none_or(|(newest, snapshot)| match custody.role {
         Role::Awaiting { term } if seen.stance == (Stance::HandedOver { term, to: state.pool_id() }) => {
             newest.last_of != Some(term)
@@ -118,7 +125,7 @@ pub fn due_round(state: &PoolState, vm: VmId, host: HostId, unix_ms: u64) -> Opt
     if !is_due || is_placing || !custody.accepts(seen.stance) {
         return None;
     }
-    let is_received = |id: SnapshotId| custody.received.iter().any(|one| one.id == id);
+    let is_received = |id: SnapshotId| custody.received.iter().any(|one| one.id == id && !one.is_unreadable);
     let shared = state.snapshots_of(vm).filter(|(id, one)| one.purpose == SnapshotPurpose::Standby || is_received(*id));
     let mut bases: Vec<_> = shared.filter(|(_, one)| one.is_complete() && one.hosts.contains(&host)).collect();
     bases.sort_by_key(|(_, one)| Reverse(one.unix_ms));
@@ -130,14 +137,18 @@ pub fn due_round(state: &PoolState, vm: VmId, host: HostId, unix_ms: u64) -> Opt
     })
 }
 
-/// The states of a copy that no rule keeps. The newest complete one always stays.
+/// The states of a copy that no rule keeps. The newest usable one always stays, and one that can't be read displaces none.
 #[must_use]
 pub fn expired(state: &PoolState, vm: VmId, keep: Keep, zone: &TimeZone) -> Vec<SnapshotId> {
-    let (ids, times): (Vec<SnapshotId>, Vec<u64>) =
-        state.received_states(vm).map(|(one, snapshot)| (one.id, snapshot.unix_ms)).unzip();
-    let kept = keep.kept(&times, zone);
-    let others = ids.into_iter().enumerate().filter(|(place, _)| !kept.contains(place));
-    others.map(|(_, id)| id).filter(|id| state.role_of(vm) == Role::Copy && state.check_unused(*id).is_ok()).collect()
+    let [of_usable, of_all] = [false, true].map(|counts_all| {
+        let counted = state.listed_states(vm).filter(|(one, _)| counts_all || !one.is_unreadable);
+        let (ids, times): (Vec<SnapshotId>, Vec<u64>) =
+            counted.map(|(one, snapshot)| (one.id, snapshot.unix_ms)).unzip();
+        Vec::from_iter(keep.kept(&times, zone).into_iter().map(|place| ids[place]))
+    });
+    let others =
+        state.replaced_states(vm).map(|one| one.id).filter(|id| !of_usable.contains(id) && !of_all.contains(id));
+    others.filter(|id| state.role_of(vm) == Role::Copy && state.check_unused(*id).is_ok()).collect()
 }
 
 /// The report about the VMs that this site has chosen from a source.
@@ -145,10 +156,14 @@ pub fn expired(state: &PoolState, vm: VmId, keep: Keep, zone: &TimeZone) -> Vec<
 pub fn report(state: &PoolState, source: &Source, unix_ms: u64) -> Report {
     let holding = |vm: VmId| {
         let newest = state.newest_received(vm);
+        let age_ms = newest.map_or(0, |(_, snapshot)| unix_ms.saturating_sub(snapshot.unix_ms));
+        let has_trouble = state.sites.custody.get(&vm).is_some_and(|custody| custody.trouble.is_some());
         Holding {
             is_owner: state.vms.contains_key(&vm) && state.owns(vm),
             newest: newest.map(|(one, _)| one.id),
-            age_ms: newest.map_or(0, |(_, snapshot)| unix_ms.saturating_sub(snapshot.unix_ms)),
+            age_ms,
+            is_hindered: source.seen.vms[&vm].obstacle.is_some()
+                || (has_trouble && age_ms / 1_000 >= source.pulling.every_s),
         }
     };
     let vms = source.seen.vms.keys().map(|vm| (*vm, holding(*vm))).collect();

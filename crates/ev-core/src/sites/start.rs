@@ -40,6 +40,9 @@ pub fn next_step(state: &PoolState, vm: VmId) -> Option<Step> {
             let (newest, _) = state.newest_received(vm.id).filter(|(newest, _)| newest.last_of == Some(term))?;
             Some(Step::Change(CustodyChange::Take { id: newest.id }))
         }
+        Role::Taking { .. } if state.has_lost_last_state(vm.id, custody) => {
+            Some(Step::Change(CustodyChange::FetchAgain))
+        }
         Role::Taking { id, is_fitted: false } => {
             let name = custody.name_for_own_data();
             let is_kept = state.snapshot_named(vm.id, &name).is_some_and(|(_, kept)| kept.is_complete());

@@ -163,3 +163,19 @@ fn new_keys_end_the_token_of_a_standby_site() {
     state.must(Command::KeysRenewed { keys });
     assert_eq!(state.sites.standbys["depot"].token_hash, "");
 }
+
+#[test]
+fn a_state_that_cannot_be_read_is_no_copy_and_lets_no_good_one_expire() {
+    let mut state = standby();
+    let expiring =
+        |state: &PoolState| expired(state, vm_id(1), Keep { last: 1, ..Keep::default() }, &jiff::tz::TimeZone::UTC);
+    state.must(receive(1, "office", 1, 3));
+    state.must(Command::Snapshot { id: id(3), change: SnapshotChange::Complete { host: H1 } });
+    state.snapshots.get_mut(&id(3)).unwrap().unix_ms = 300_000;
+    state.must(of_vm(1, CustodyChange::Inspected { id: id(3), is_unreadable: true }));
+    assert_eq!(due_round(&state, vm_id(1), H1, 300_001).unwrap().bases, [id(1)]);
+    assert_eq!(expiring(&state), []);
+    state.must_refuse(of_vm(1, CustodyChange::Expire { ids: vec![id(1)] }));
+    state.must(of_vm(1, CustodyChange::Inspected { id: id(3), is_unreadable: false }));
+    assert_eq!(expiring(&state), [id(1)]);
+}

@@ -141,7 +141,7 @@ impl World {
         };
         let id = SnapshotId(Uuid::from_u64_pair(vm.0.as_u64_pair().1, self.now_ms));
         let older = custody.received.last().map(|one| one.id);
-        custody.received.push(Received { id, last_of: None, is_outdated: false });
+        custody.received.push(Received { id, last_of: None, is_outdated: false, is_unreadable: false });
         let state = Snapshot {
             vm,
             name: format!("copy-{}", self.now_ms),

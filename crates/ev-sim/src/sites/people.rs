@@ -21,6 +21,7 @@ impl World {
             131..135 if self.may_declare => self.seize(site),
             135..145 if conflicts_with(&self.sites[site].state, OTHER, VM) => self.give_way(site),
             145..150 if !self.owns(site) => self.try_to_revert(site),
+            150..155 if !self.may_declare => _ = self.change_vm(site, CustodyChange::CompareAll),
             _ => {}
         }
     }

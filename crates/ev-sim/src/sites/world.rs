@@ -166,6 +166,7 @@ impl World {
             }
             14..=45 => _ = self.sites[site].down.remove(&host),
             46..=49 => _ = self.sites[site].late.pop().map(|command| self.commit(site, command)),
+            52 => self.damage_newest(site),
             // The storage is nearly full.
             50 | 51 => {
                 let own =
@@ -175,6 +176,17 @@ impl World {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// The host finds the files of its newest state damaged. After a disaster, only a person could choose another one.
+    fn damage_newest(&mut self, site: usize) {
+        let Site { state, files, .. } = &mut self.sites[site];
+        let newest = state.newest_received(VM).filter(|_| !self.may_declare && state.received_states(VM).count() > 1);
+        if let Some(id) = newest.map(|(one, _)| one.id) {
+            files.iter_mut().filter(|((_, of), _)| *of == id).for_each(|(_, disks)| *disks = Disks::default());
+            let change = CustodyChange::Inspected { id, is_unreadable: true };
+            self.commit(site, Command::Sites(Box::new(SitesChange::Vm { id: VM, change })));
         }
     }
 
@@ -298,6 +310,6 @@ impl World {
         assert!(self.owns(owner) && !self.owns(1 - owner), "the choice has not held");
         let (newest, _) = standby.newest_received(VM).expect("the standby has a state");
         assert_eq!(self.instants[&newest.id], self.sites[owner].replicas, "the standby is behind");
-        assert!(standby.received_states(VM).count() <= KEEP.total(), "states pile up");
+        assert!(standby.listed_states(VM).count() <= KEEP.total(), "states pile up");
     }
 }

@@ -162,6 +162,9 @@ pub struct StartArgs {
     /// Continue a start although no snapshot can keep the data that the VM last had on this site
     #[arg(long)]
     pub give_up_present: bool,
+    /// First compare all data with the other site, and fetch what differs. The VMs stay off meanwhile
+    #[arg(long, conflicts_with_all = ["other_site_is_off", "give_up_present"])]
+    pub compare: bool,
     /// Do not ask
     #[arg(long)]
     pub yes: bool,

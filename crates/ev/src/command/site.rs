@@ -108,7 +108,7 @@ async fn hand_over(client: &Client, how: SiteHandOver, all: bool, yes: bool, wai
 }
 
 async fn start(client: &Client, how: StartArgs) -> Result<(), Failure> {
-    let StartArgs { vms, all, from, other_site_is_off, snapshot, give_up_present, yes, wait } = how;
+    let StartArgs { vms, all, from, other_site_is_off, snapshot, give_up_present, compare, yes, wait } = how;
     let (mut vms, known) = (names(client, vms).await?, client.ask(ShowSites {}).await?.vms);
     let is_copy = |one: &&SiteVmView| one.state.is_copy();
     let copies: Vec<&SiteVmView> =
@@ -131,7 +131,9 @@ async fn start(client: &Client, how: StartArgs) -> Result<(), Failure> {
     }
     print_notes(
         &client
-            .ask(StartCopies { how: SiteStart { vms: vms.clone(), other_site_is_off, snapshot, give_up_present } })
+            .ask(StartCopies {
+                how: SiteStart { vms: vms.clone(), other_site_is_off, snapshot, give_up_present, compare },
+            })
             .await?,
     );
     for vm in vms.iter().filter(|_| wait.wait) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ev_core::ids::VmId;
 use ev_core::pool::{Author, PoolState};
@@ -14,13 +14,15 @@ use crate::app::App;
 use crate::host::clock::unix_ms_now;
 use crate::ops::Call;
 use crate::ops::sites::link::Pace;
-use crate::ops::sites::{note_trouble, on_own_thread, round, steps, visit};
+use crate::ops::sites::{note_trouble, on_own_thread, round, states, steps, visit};
 use crate::pool::member::Member;
 
 /// Between two looks for due work, unless the pool state changes.
 const INTERVAL: Duration = Duration::from_secs(1);
 const VISIT_INTERVAL: Duration = Duration::from_secs(5);
-/// Pause after a failure. For a round it grows with each failure in a row, because each attempt can cost a snapshot.
+/// Between two looks at the files of all states.
+const INSPECT_INTERVAL: Duration = Duration::from_secs(10);
+/// Pause after a failure. It grows with each failure in a row, because each attempt can cost a snapshot.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
@@ -94,6 +96,7 @@ async fn visits(call: Call, site: String) {
 }
 
 async fn take_steps(call: Call, vm: VmId) {
+    let mut pause = RETRY_PAUSE;
     while leads(&call.member) {
         let state = call.state();
         let Some(step) = sites::next_step(&state, vm) else { return };
@@ -103,7 +106,8 @@ async fn take_steps(call: Call, vm: VmId) {
             note_trouble(&call, vm, state.sites.custody[&vm].round, &error).await;
         }
         let has_changed = |state: &Arc<PoolState>| sites::next_step(state, vm).as_ref() != Some(&step);
-        let _ = tokio::time::timeout(RETRY_PAUSE, call.member.states().wait_for(has_changed)).await;
+        let is_new = tokio::time::timeout(pause, call.member.states().wait_for(has_changed)).await.is_ok();
+        pause = if is_new { RETRY_PAUSE } else { RETRY_PAUSE_MAX.min(pause * 2) };
     }
 }
 
@@ -114,13 +118,20 @@ fn due(call: &Call, vm: VmId) -> Option<Round> {
 }
 
 async fn rounds(call: Call, vm: VmId, pace: Pace) {
-    let mut failures = 0;
+    let (mut failures, mut inspect_at) = (0, Instant::now());
     while is_here(&call.member, &call.state(), vm) {
         let turn = if due(&call, vm).is_some() { Some(ROUNDS.acquire().await) } else { None };
         let (number, role) = call.state().sites.custody.get(&vm).map(|custody| (custody.round, custody.role)).unzip();
         let (own, pace) = (call.clone(), pace.clone());
+        let inspects = Instant::now() >= inspect_at;
+        if inspects {
+            inspect_at = Instant::now() + INSPECT_INTERVAL;
+        }
         let work = on_own_thread(move |is_ended| {
-            round::settle(&own, vm)?;
+            if inspects {
+                states::inspect(&own, vm);
+            }
+            states::settle(&own, vm)?;
             due(&own, vm).map_or(Ok(()), |due| round::fetch(&own, &due, &pace, is_ended))
         });
         failures = if let Err(error) = work.await {

@@ -8,6 +8,7 @@ pub mod link;
 pub mod round;
 pub mod serve;
 pub mod settings;
+pub mod states;
 pub mod steps;
 pub mod test_disks;
 pub mod view;

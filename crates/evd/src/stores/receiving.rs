@@ -21,6 +21,11 @@ pub fn files_of(state: &PoolState, home: &Path, id: SnapshotId) -> BTreeMap<usiz
     state.snapshots.get(&id).map(|snapshot| files_in(&files::snapshot(home, id), &snapshot.config)).unwrap_or_default()
 }
 
+/// Whether each disk of a snapshot can be opened, and has its size.
+pub fn is_readable(state: &PoolState, home: &Path, id: SnapshotId) -> bool {
+    files_of(state, home, id).values().all(|file| file.open().is_ok())
+}
+
 pub fn files_in(folder: &Path, config: &VmConfig) -> BTreeMap<usize, SizedPath> {
     config
         .all_disks()
@@ -110,6 +115,12 @@ impl Receiving {
             }
         }
         self.disks().ancestors().take(3).try_for_each(durable::sync_folder)
+    }
+
+    /// Whether a committed round can never become a snapshot.
+    pub fn has_lost(&self, id: SnapshotId) -> io::Result<bool> {
+        let is_staged = self.note()?.is_some_and(|staged| staged.snapshot == id) && self.disks().try_exists()?;
+        Ok(!is_staged && !files::snapshot(&self.home, id).try_exists()?)
     }
 
     /// Makes the disks a snapshot in one step, unless an earlier call has.

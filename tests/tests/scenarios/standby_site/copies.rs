@@ -14,7 +14,7 @@ use super::{LIMIT, Sites, VM};
 const DATA_BYTES: u64 = 40 << 20;
 
 /// A VM whose disk can't be compressed.
-fn import(sites: Sites<'_>, more: &str) {
+pub fn import(sites: Sites<'_>, more: &str) {
     let image = sites.lab.outside("images").join("disk.raw");
     fs::create_dir_all(image.parent().unwrap()).unwrap();
     std::io::copy(&mut File::open("/dev/urandom").unwrap().take(DATA_BYTES), &mut File::create(&image).unwrap())

@@ -38,6 +38,9 @@ pub struct Custody {
     pub trouble: Option<String>,
     /// How far a long round is.
     pub percent: Option<u8>,
+    /// A person wants the next round to compare all data.
+    #[serde(default)]
+    pub compares_all: bool,
 }
 
 /// See the module's picture.
@@ -68,6 +71,9 @@ pub struct Received {
     pub last_of: Option<u64>,
     /// This site has owned the VM since.
     pub is_outdated: bool,
+    /// Its host can't open all its files with their sizes. They may return with their drive.
+    #[serde(default)]
+    pub is_unreadable: bool,
 }
 
 /// The cost of the attempt that has completed a round.
@@ -103,6 +109,15 @@ pub enum CustodyChange {
     Expire {
         ids: Vec<SnapshotId>,
     },
+    /// The host has looked at the files of a state.
+    Inspected {
+        id: SnapshotId,
+        is_unreadable: bool,
+    },
+    /// A planned start must wait for a further round, which compares all data.
+    CompareAll,
+    /// The last state is lost during a planned start. The other site still has its data.
+    FetchAgain,
     Note {
         round: u64,
         trouble: Option<String>,
@@ -166,6 +181,8 @@ pub enum SiteNews {
     Seized,
     #[display("the data that it last had on this site was given up")]
     OwnDataGivenUp,
+    #[display("the files of its state {_0} can't be read: check the storage")]
+    Unreadable(String),
     #[display("now belongs to this site")]
     Owned,
 }
@@ -191,6 +208,7 @@ impl Default for Custody {
             last_round,
             trouble,
             percent,
+            compares_all: false,
         }
     }
 }
@@ -260,14 +278,19 @@ impl PoolState {
         }
     }
 
-    /// The complete states that came from the other site, the oldest first.
+    /// The usable states that came from the other site, the oldest first.
     pub fn received_states(&self, vm: VmId) -> impl DoubleEndedIterator<Item = (Received, &Snapshot)> {
+        self.listed_states(vm).filter(|(one, _)| !one.is_unreadable)
+    }
+
+    /// The same with those that can't be read now.
+    pub fn listed_states(&self, vm: VmId) -> impl DoubleEndedIterator<Item = (Received, &Snapshot)> {
         let custody = self.sites.custody.get(&vm).filter(|_| self.vms.contains_key(&vm));
         let all = custody.into_iter().flat_map(|custody| &custody.received);
         all.filter_map(|one| Some((*one, self.snapshots.get(&one.id).filter(|snapshot| snapshot.is_complete())?)))
     }
 
-    /// The newest of them, unless this site has owned the VM since.
+    /// The newest usable one, unless this site has owned the VM since.
     #[must_use]
     pub fn newest_received(&self, vm: VmId) -> Option<(Received, &Snapshot)> {
         self.received_states(vm).next_back().filter(|(newest, _)| !newest.is_outdated)
@@ -288,6 +311,13 @@ impl PoolState {
                 None
             }
             CustodyChange::Expire { ids } => self.expire(&known?, custody, &ids).map(|()| None)?,
+            CustodyChange::Inspected { id, is_unreadable } => {
+                self.note_files(custody, id, is_unreadable)?.and_then(news)
+            }
+            CustodyChange::CompareAll => self.compare_all(&known?, custody).map(|()| None)?,
+            CustodyChange::FetchAgain => {
+                self.fetch_again(unix_ms, &known?, custody).map(|()| news(SiteNews::Awaited))?
+            }
             CustodyChange::Note { round, trouble, percent } => {
                 expect(&known?, round == custody.round)?;
                 (custody.trouble, custody.percent) = (trouble, percent);
@@ -311,6 +341,7 @@ impl PoolState {
             }
             CustodyChange::GiveUpOwnData => {
                 expect(&known?, matches!(custody.role, Role::Taking { .. }))?;
+                custody.trouble = None;
                 news(SiteNews::OwnDataGivenUp).filter(|_| std::mem::take(&mut custody.has_own_data))
             }
             CustodyChange::Fit { id } => self.fit_to(unix_ms, &known?, custody, id).map(|()| None)?,

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::custody::{Custody, Received, Role, expect};
+use super::custody::{Custody, Received, Role, SiteNews, expect};
 use crate::ids::{HostId, SnapshotId, VmId};
 use crate::pool::{PoolState, Refusal, Snapshot, SnapshotPurpose, SnapshotStanding};
 use crate::sites::{Staged, Stance};
@@ -78,7 +78,8 @@ impl PoolState {
         }
         (custody.term, custody.partner, custody.round) = (term, partner, custody.round + 1);
         custody.received.retain(|one| one.id != staged.snapshot && self.snapshots.contains_key(&one.id));
-        custody.received.push(Received { id: staged.snapshot, last_of, is_outdated: false });
+        custody.received.push(Received { id: staged.snapshot, last_of, is_outdated: false, is_unreadable: false });
+        custody.compares_all = false;
         if let Some(Vm { config: shown, .. }) = self.vms.get_mut(&vm.id) {
             shown.start_order = config.start_order;
             if !custody.has_own_data {
@@ -88,8 +89,26 @@ impl PoolState {
         Ok(())
     }
 
+    pub(super) fn note_files(
+        &self,
+        custody: &mut Custody,
+        id: SnapshotId,
+        is_unreadable: bool,
+    ) -> Result<Option<SiteNews>, Refusal> {
+        let snapshot = self.snapshots.get(&id).filter(|snapshot| snapshot.is_complete());
+        let (one, snapshot) =
+            custody.received.iter_mut().find(|one| one.id == id).zip(snapshot).ok_or(Refusal::NoSuchSnapshot)?;
+        let was_unreadable = std::mem::replace(&mut one.is_unreadable, is_unreadable);
+        Ok((is_unreadable && !was_unreadable).then(|| SiteNews::Unreadable(snapshot.name.clone())))
+    }
+
+    /// The states that are older than a usable one.
+    pub(crate) fn replaced_states(&self, vm: VmId) -> impl Iterator<Item = Received> {
+        self.listed_states(vm).rev().map(|(one, _)| one).skip_while(|one| one.is_unreadable).skip(1)
+    }
+
     pub(super) fn expire(&mut self, vm: &Vm, custody: &Custody, ids: &[SnapshotId]) -> Result<(), Refusal> {
-        let older: BTreeSet<SnapshotId> = self.received_states(vm.id).rev().skip(1).map(|(one, _)| one.id).collect();
+        let older: BTreeSet<SnapshotId> = self.replaced_states(vm.id).map(|one| one.id).collect();
         expect(vm, custody.role == Role::Copy && ids.iter().all(|id| older.contains(id)))?;
         ids.iter().try_for_each(|id| self.check_unused(*id))?;
         for (_, snapshot) in self.snapshots.iter_mut().filter(|(id, _)| ids.contains(id)) {

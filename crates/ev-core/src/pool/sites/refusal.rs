@@ -23,7 +23,7 @@ pub enum SiteRefusal {
     NotCopied { vm: String, site: String },
     #[error("both sites claim {0}. Choose one, and run ev standby-yield {0} on the other")]
     Conflict(String),
-    #[error("this site has no complete state of {0} from which it could start: see ev snapshot-list {0}")]
+    #[error("this site has no complete state of {0} for this start: see ev snapshot-list {0}")]
     NoState(String),
     #[error(
         "the other site has not handed {0} over. Run ev standby-hand-over {0} there, and wait until the VM is off. After a \

@@ -37,6 +37,30 @@ impl PoolState {
         Ok(())
     }
 
+    pub(super) fn compare_all(&self, vm: &Vm, custody: &mut Custody) -> Result<(), Refusal> {
+        expect(vm, !self.owns(vm.id) && !matches!(custody.role, Role::Taking { .. }))?;
+        custody.received.iter_mut().for_each(|one| one.last_of = None);
+        (custody.compares_all, custody.round) = (true, custody.round + 1);
+        Ok(())
+    }
+
+    /// Whether the VM starts from the state with which it was handed over, and that state is no longer usable.
+    pub(crate) fn has_lost_last_state(&self, vm: VmId, custody: &Custody) -> bool {
+        let Role::Taking { id, .. } = custody.role else { return false };
+        let is_last =
+            custody.received.iter().any(|one| one.id == id && one.last_of == Some(custody.term) && !one.is_outdated);
+        is_last && self.received_states(vm).all(|(one, _)| one.id != id)
+    }
+
+    pub(super) fn fetch_again(&mut self, unix_ms: u64, vm: &Vm, custody: &mut Custody) -> Result<(), Refusal> {
+        expect(vm, self.has_lost_last_state(vm.id, custody))?;
+        self.vms.entry(vm.id).and_modify(|vm| vm.reverting = None);
+        // An older state may not have been compared as this one was.
+        custody.received.iter_mut().for_each(|one| one.last_of = None);
+        custody.assume(Role::Awaiting { term: custody.term }, unix_ms);
+        Ok(())
+    }
+
     pub(super) fn seize(
         &mut self,
         unix_ms: u64,

@@ -7,12 +7,12 @@ use ev_api::site::{SiteHandOver, SiteStart};
 use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::ids::PoolId;
-use ev_core::pool::{PoolState, Refusal};
+use ev_core::pool::PoolState;
 use ev_core::sites::{Catalog, CustodyChange, Role, SiteRefusal, Stance, is_late};
 use ev_core::vm::Vm;
 
 use super::link::Remote;
-use super::{change_vm, failed, refused};
+use super::{change_vm, failed, refused, serve};
 use crate::errors::refuse;
 use crate::host::clock::unix_ms_now;
 use crate::ops::protection::moves;
@@ -20,6 +20,10 @@ use crate::ops::{Call, resolve};
 
 /// After a disaster, a start waits this long for a sign that the other site still runs the VM.
 const SIGN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A hand-over waits this long for the standby site's next report, and looks for it at this interval.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOK: Duration = Duration::from_millis(100);
 
 /// The VMs in their start order.
 fn named<'a>(state: &'a PoolState, names: &[String]) -> Result<Vec<&'a Vm>, ApiError> {
@@ -53,10 +57,38 @@ pub async fn hand_over(call: &Call, how: SiteHandOver) -> Result<Done, ApiError>
             );
         }
     }
+    if !vms.is_empty() {
+        check_ready(site, &vms).await?;
+    }
     for vm in vms.into_iter().rev().filter(|vm| !is_leaving_for(&state, vm, standby.pool)) {
         change_vm(call, vm.id, CustodyChange::Leave { site: site.to_owned() }).await?;
     }
     Ok(Done::noting(vec![format!("when the VMs are off, run ev standby-start on {site}")]))
+}
+
+/// A current copy can be minutes old. No guest shuts down for a site that has failed since.
+async fn check_ready(site: &str, vms: &[&Vm]) -> Result<(), ApiError> {
+    let last = serve::heard(site);
+    let next = async {
+        loop {
+            match serve::heard(site).filter(|heard| Some(heard) != last.as_ref()) {
+                Some((_, report)) => break report,
+                None => tokio::time::sleep(LOOK).await,
+            }
+        }
+    };
+    let Ok(report) = tokio::time::timeout(REPORT_TIMEOUT, next).await else {
+        return refuse(
+            ErrorCode::Refused,
+            format!("{site} is silent, so no VM was shut down"),
+            "check its hosts and the link",
+        );
+    };
+    let is_ready = |vm: &Vm| report.vms.get(&vm.id).is_some_and(|held| held.newest.is_some() && !held.is_hindered);
+    vms.iter().find(|vm| !is_ready(vm)).map_or(Ok(()), |vm| {
+        let message = format!("{site} can't fetch the changes of {}, so no VM was shut down", vm.name);
+        refuse(ErrorCode::Refused, message, "ev standby-list there shows the reason")
+    })
 }
 
 fn is_leaving_for(state: &PoolState, vm: &Vm, pool: Option<PoolId>) -> bool {
@@ -87,13 +119,20 @@ pub async fn give_way(call: &Call, vm: &str) -> Result<Done, ApiError> {
 
 pub async fn start(call: &Call, how: SiteStart) -> Result<Done, ApiError> {
     let (state, call) = (call.state(), &call.unfinished());
-    let vms = named(&state, &how.vms)?;
+    let mut vms = named(&state, &how.vms)?;
+    if how.compare && (how.other_site_is_off || how.give_up_present) {
+        return refuse(ErrorCode::Invalid, "only a planned start can compare", "leave --compare out");
+    }
     if how.snapshot.is_some() && (vms.len() > 1 || !how.other_site_is_off) {
         return refuse(
             ErrorCode::Invalid,
             "an older state needs one VM, and --other-site-is-off",
             "leave --snapshot out for the newest state",
         );
+    }
+    // A repeated command continues with the VMs that are left.
+    if vms.iter().any(|vm| !state.owns(vm.id)) {
+        vms.retain(|vm| !state.owns(vm.id) || vm.desired.is_off());
     }
     let (mut catalogs, mut changes) = (BTreeMap::<&str, Option<Catalog>>::new(), Vec::new());
     for vm in &vms {
@@ -116,6 +155,9 @@ pub async fn start(call: &Call, how: SiteStart) -> Result<Done, ApiError> {
         changes.extend(change_for(call, &state, vm, &how, answer)?.map(|change| (vm.id, change)));
     }
     for (vm, change) in changes {
+        if how.compare {
+            change_vm(call, vm, CustodyChange::CompareAll).await?;
+        }
         change_vm(call, vm, change).await?;
     }
     let alone = vms.iter().filter(|vm| vm.hosts.len() == 1 && state.hosts().count() > 1);
@@ -144,7 +186,7 @@ fn change_for(
         _ if how.give_up_present => {
             return Err(failed(format!("no start of {name} is stuck")).hint("try it without --give-up-present first"));
         }
-        Role::Taking { .. } if !how.other_site_is_off => return Ok(None),
+        Role::Taking { .. } if !how.other_site_is_off && !how.compare => return Ok(None),
         _ => moves::check_stays(vm)?,
     }
     if !how.other_site_is_off {
@@ -156,12 +198,10 @@ fn change_for(
         return refuse(ErrorCode::Refused, format!("{site} answers, and {name} is on there"), hint);
     }
     let from = match how.snapshot.as_deref().map(str::trim) {
-        Some(wanted) => Some(
-            state
-                .received_states(vm.id)
-                .find(|(_, one)| one.name == wanted)
-                .ok_or_else(|| refused(Refusal::NoSuchSnapshot))?,
-        ),
+        Some(wanted) => Some(state.received_states(vm.id).find(|(_, one)| one.name == wanted).ok_or_else(|| {
+            ApiError::new(ErrorCode::NotFound, format!("{name} has no readable state {wanted} from the other site"))
+                .hint("choose a name of ev snapshot-list that begins with copy-")
+        })?),
         None => state.newest_received(vm.id),
     };
     match from {

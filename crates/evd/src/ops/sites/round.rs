@@ -9,48 +9,26 @@ use std::time::{Duration, Instant};
 use ev_api::ApiError;
 use ev_api::client::Stream;
 use ev_changes::{Counts, Link, Part, Receiver, SizedPath, Way};
-use ev_core::ids::VmId;
-use ev_core::pool::{BackupId, Command, PoolState, Refusal, SnapshotChange};
+use ev_core::pool::{BackupId, PoolState, Refusal};
 use ev_core::sites::{self, Beginning, CustodyChange, Offer, Pulling, Round, RoundFigures, SiteRefusal, Staged};
 use ev_core::vm::VmConfig;
 use ev_storage::durable;
 use tokio::runtime::Handle;
 
 use super::link::{Pace, Remote, exchange};
+use super::states::{settle, wait_until};
 use super::{boot_files, change_vm, failed, refused};
 use crate::host::clock::unix_ms_now;
 use crate::ops::{Call, backups, resolve};
 use crate::pool::host_status::storage;
-use crate::stores::receiving::{Receiving, files_in, files_of};
+use crate::stores::receiving::{Receiving, files_in, files_of, is_readable};
 
 /// Each round compares a slice of each disk, so that all of it is compared in this time.
 const COMPARED_WITHIN_S: u64 = 7 * 24 * 3_600;
 /// A long round tells the pool its progress this often.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-/// How long this host may take to learn of its own commit.
-const NEWS_TIMEOUT: Duration = Duration::from_secs(10);
 /// With a limit, the link carries this many answers in a second.
 const BATCHES_PER_S: u64 = 2;
-
-/// Puts the files of a committed round in their place, and removes those that no round will need. It blocks.
-pub fn settle(call: &Call, vm: VmId) -> Result<(), ApiError> {
-    let (state, host, files) = (call.state(), call.member.host, Receiving::of(call.app.vm_state(vm)));
-    let Some(staged) = files.note().map_err(failed)? else { return files.clear().map_err(failed) };
-    if staged.is_committed(&state, vm, host) {
-        files.place(staged.snapshot).map_err(failed)?;
-        let complete = Command::Snapshot { id: staged.snapshot, change: SnapshotChange::Complete { host } };
-        Handle::current().block_on(call.propose(complete))?;
-        wait_until(call, |state| !staged.is_committed(state, vm, host));
-    }
-    let is_over = state.sites.custody.get(&vm).is_some_and(|custody| custody.round > staged.round);
-    if is_over || state.source_of(vm).is_none() { files.clear().map_err(failed) } else { Ok(()) }
-}
-
-fn wait_until(call: &Call, holds: impl Fn(&PoolState) -> bool) {
-    let mut states = call.member.states();
-    Handle::current()
-        .block_on(async { drop(tokio::time::timeout(NEWS_TIMEOUT, states.wait_for(|state| holds(state))).await) });
-}
 
 /// Makes one attempt at a round. It blocks, and ends soon after `is_ended` says so.
 pub fn fetch(call: &Call, round: &Round, pace: &Pace, is_ended: &dyn Fn() -> bool) -> Result<(), ApiError> {
@@ -147,7 +125,8 @@ impl Attempt<'_> {
     fn seed(&self, state: &PoolState) -> Option<BTreeMap<usize, SizedPath>> {
         let (vm, home) = (state.vms.get(&self.round.vm)?, self.call.app.vm_state(self.round.vm));
         let here = state.snapshots_of(vm.id).filter(|(_, one)| one.hosts.contains(&self.call.member.host));
-        let newest = here.max_by_key(|(_, one)| one.unix_ms).map(|(id, _)| files_of(state, &home, id));
+        let best = here.max_by_key(|(id, one)| (is_readable(state, &home, *id), one.unix_ms));
+        let newest = best.map(|(id, _)| files_of(state, &home, id));
         let own = state.check_has_own_data(vm.id).ok().map(|()| files_in(&home, &vm.config));
         if state.newest_received(vm.id).is_some() { newest.or(own) } else { own.or(newest) }
     }
@@ -210,6 +189,9 @@ impl Attempt<'_> {
         staged: &mut Staged,
     ) -> Result<Counts, ev_changes::Error> {
         let (mut counts, mut told) = (Counts::default(), Instant::now());
+        let compares_all =
+            self.call.state().sites.custody.get(&self.round.vm).is_some_and(|custody| custody.compares_all);
+        let turns = if compares_all { 1 } else { COMPARED_WITHIN_S / self.pulling.every_s.max(1) };
         let total_bytes: u64 = config.all_disks().map(|(_, disk)| disk.size_bytes).sum();
         for (place, disk) in config.all_disks() {
             let file = &self.files.open(place)?;
@@ -228,7 +210,7 @@ impl Attempt<'_> {
                 }
                 self.files.save(staged)
             })?;
-            if !receiver.is_slice_equal(self.round.number, COMPARED_WITHIN_S / self.pulling.every_s.max(1))? {
+            if !receiver.is_slice_equal(self.round.number, turns)? {
                 (staged.began_as, staged.done) = (Beginning::Unknown, Default::default());
                 self.files.save(staged)?;
                 let why = format!(

@@ -39,11 +39,11 @@ static STREAMS: Semaphore = Semaphore::const_new(64);
 /// The answers that this host prepares at once. Others wait, so that the guests keep the processors and the storage.
 static ANSWERS: Semaphore = Semaphore::const_new(2);
 
-/// When each standby site last reported. That is too often for the pool state.
-static HEARD_UNIX_MS: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+/// The last report of each standby site, with its time. Reports are too frequent for the pool state.
+static HEARD: Mutex<BTreeMap<String, (u64, Arc<Report>)>> = Mutex::new(BTreeMap::new());
 
-pub(super) fn heard_unix_ms(site: &str) -> Option<u64> {
-    HEARD_UNIX_MS.lock().unwrap_or_else(PoisonError::into_inner).get(site).copied()
+pub(super) fn heard(site: &str) -> Option<(u64, Arc<Report>)> {
+    HEARD.lock().unwrap_or_else(PoisonError::into_inner).get(site).cloned()
 }
 
 /// The caller's name, while its token is valid.
@@ -73,12 +73,12 @@ pub async fn measure(call: &Call) -> Result<BTreeMap<VmId, Measured>, ApiError> 
 
 pub async fn note(call: &Call, mut report: Report) -> Result<(), ApiError> {
     let (site, known) = (site(call)?.to_owned(), catalog(call)?.vms);
-    HEARD_UNIX_MS.lock().unwrap_or_else(PoisonError::into_inner).insert(site.clone(), unix_ms_now());
     report.vms.retain(|vm, _| known.contains_key(vm));
-    if !sites::report_is_news(call.state().standby_site(&site).map_err(refused)?, &report) {
-        return Ok(());
+    if sites::report_is_news(call.state().standby_site(&site).map_err(refused)?, &report) {
+        change(&call.unfinished(), SitesChange::Reported { site: site.clone(), report: report.clone() }).await?;
     }
-    change(&call.unfinished(), SitesChange::Reported { site, report }).await
+    HEARD.lock().unwrap_or_else(PoisonError::into_inner).insert(site, (unix_ms_now(), Arc::new(report)));
+    Ok(())
 }
 
 pub async fn offer(call: &Call, wanted: OfferWanted) -> Result<Offer, ApiError> {

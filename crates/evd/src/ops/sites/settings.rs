@@ -120,7 +120,7 @@ fn merged(call: &Call, old: Option<&Pulling>, how: &SourceSettings) -> Result<Pu
         new.from_backups = (!target.is_empty()).then(|| target.to_owned());
     }
     new.networks.extend(how.networks.iter().map(|(there, here)| (there.trim().to_owned(), here.trim().to_owned())));
-    new.networks.retain(|there, here| there != here);
+    new.networks.retain(|there, here| there != here && !here.is_empty());
     let (every_s, limit_bytes_per_s) =
         (how.every_s.unwrap_or(new.every_s), how.limit_bytes_per_s.unwrap_or(new.limit_bytes_per_s));
     Ok(Pulling { token, every_s, limit_bytes_per_s, ..new })
@@ -145,8 +145,10 @@ fn check(state: &PoolState, pulling: &Pulling, how: &SourceSettings) -> Result<(
     }
     for (there, here) in &how.networks {
         check_name(there.trim()).map_err(refused)?;
-        // A name that is mapped to itself only loses its mapping.
-        if there.trim() != here.trim() && state.networks.values().all(|network| network.name != here.trim()) {
+        // A name that is mapped to itself or to nothing only loses its mapping.
+        if ![there.trim(), ""].contains(&here.trim())
+            && state.networks.values().all(|network| network.name != here.trim())
+        {
             return invalid("networks", format!("this pool has no network {here}: see ev network-list"));
         }
     }

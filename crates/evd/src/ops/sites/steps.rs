@@ -21,12 +21,12 @@ pub async fn take(call: &Call, vm: VmId, step: Step) -> Result<(), ApiError> {
     let name = resolve::vm_by_id(&call.state(), vm)?.name.clone();
     let older = |error: ApiError| {
         error.hint(format!(
-            "if this state is damaged, choose an older one: ev standby-start {name} --other-site-is-off --snapshot NAME"
+            "a planned start fetches lost files again. If the other site is lost, choose an older state: ev standby-start {name} --other-site-is-off --snapshot NAME"
         ))
     };
     let give_up = |error: ApiError| {
         error.hint(format!(
-            "if the data that it last had on this site is not needed: ev standby-start {name} --give-up-present"
+            "check that the storage works and is not full (ev alert-list). To discard the data that it last had here instead: ev standby-start {name} --give-up-present"
         ))
     };
     match step {

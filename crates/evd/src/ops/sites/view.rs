@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use ev_api::site::{
     CopyState, RoundView, SiteVmView, SitesView, SourceView, StandbyCopyView, StandbySiteView, VmChoice, VmSitesView,
 };
+use ev_core::authority::Power;
 use ev_core::ids::VmId;
 use ev_core::pool::PoolState;
 use ev_core::sites::{Choice, Role, RoundFigures, Source, Stance, Standby, conflicts_with, is_late};
@@ -74,7 +75,7 @@ fn of_standby(state: &PoolState, name: &str, standby: &Standby) -> StandbySiteVi
         name: name.to_owned(),
         choice: of_choice(state, &standby.vms),
         every_s: standby.pool.map(|_| standby.every_s),
-        heard: super::serve::heard_unix_ms(name).filter(|_| standby.pool.is_some()).map(timestamp),
+        heard: super::serve::heard(name).filter(|_| standby.pool.is_some()).map(|(unix_ms, _)| timestamp(unix_ms)),
         copies,
     }
 }
@@ -114,10 +115,10 @@ fn of_vm(state: &PoolState, id: VmId) -> Option<SiteVmView> {
     };
     let obstacle = match role {
         Role::Copy | Role::Awaiting { .. } => obstacle(state, id),
-        Role::Leaving => {
+        Role::Leaving if state.vms[&id].authority.power != Power::Off => {
             Some(format!("its guest has not shut down yet. If it ignores the request: ev vm-force-off {vm}"))
         }
-        Role::Owner | Role::HandedOver | Role::Taking { .. } => None,
+        Role::Owner | Role::Leaving | Role::HandedOver | Role::Taking { .. } => None,
     };
     let round = |RoundFigures { changed_bytes, sent_bytes, read_bytes, took_ms }| RoundView {
         changed_bytes,
@@ -150,7 +151,11 @@ fn obstacle(state: &PoolState, vm: VmId) -> Option<String> {
     };
     let is_orphan = seen.stance == Stance::Copy
         || state.sites.custody.get(&vm).is_some_and(|custody| !custody.accepts(seen.stance));
-    let orphan =
-        || "neither site may run it now. To choose one, run ev standby-start --other-site-is-off there".to_owned();
+    let orphan = || {
+        format!(
+            "neither site may run it now. On the one with the right data, run: ev standby-start {} --other-site-is-off",
+            seen.name
+        )
+    };
     source.seen.trouble.clone().or_else(|| seen.obstacle.clone()).or_else(|| is_orphan.then(orphan))
 }
