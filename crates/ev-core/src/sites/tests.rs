@@ -179,3 +179,17 @@ fn a_state_that_cannot_be_read_is_no_copy_and_lets_no_good_one_expire() {
     state.must(of_vm(1, CustodyChange::Inspected { id: id(3), is_unreadable: false }));
     assert_eq!(expiring(&state), [id(1)]);
 }
+
+#[test]
+fn the_replacement_of_a_lost_last_state_is_compared_too() {
+    let mut state = standby();
+    let stance = Stance::HandedOver { term: 0, to: state.pool_id() };
+    let compares_all = |state: &PoolState, vm| state.sites.custody[&vm_id(vm)].compares_all;
+    state.must(of_vm(1, CustodyChange::Await { stance }));
+    for vm in [1, 2] {
+        state.must(of_vm(vm, CustodyChange::CompareAll));
+        state.must(receive(vm, "office", 2, vm + 2));
+    }
+    assert!(compares_all(&state, 1), "the start can need a further round");
+    assert!(!compares_all(&state, 2), "no start waits");
+}

@@ -38,7 +38,7 @@ pub struct Custody {
     pub trouble: Option<String>,
     /// How far a long round is.
     pub percent: Option<u8>,
-    /// A person wants the next round to compare all data.
+    /// A person wants each round of a planned start to compare all data.
     #[serde(default)]
     pub compares_all: bool,
 }

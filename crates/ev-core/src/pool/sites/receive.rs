@@ -79,7 +79,7 @@ impl PoolState {
         (custody.term, custody.partner, custody.round) = (term, partner, custody.round + 1);
         custody.received.retain(|one| one.id != staged.snapshot && self.snapshots.contains_key(&one.id));
         custody.received.push(Received { id: staged.snapshot, last_of, is_outdated: false, is_unreadable: false });
-        custody.compares_all = false;
+        custody.compares_all &= custody.role.is_starting();
         if let Some(Vm { config: shown, .. }) = self.vms.get_mut(&vm.id) {
             shown.start_order = config.start_order;
             if !custody.has_own_data {

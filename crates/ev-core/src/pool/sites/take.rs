@@ -84,6 +84,7 @@ impl PoolState {
 
     pub(super) fn own(&mut self, unix_ms: u64, vm: VmId, custody: &mut Custody) {
         custody.assume(Role::Owner, unix_ms);
+        custody.compares_all = false;
         (custody.term, custody.round, custody.has_own_data) = (custody.term.saturating_add(1), custody.round + 1, true);
         custody.received.iter_mut().for_each(|one| one.is_outdated = true);
         self.vms.entry(vm).and_modify(|vm| vm.desired = Desired::Running);
