@@ -9,11 +9,11 @@ use ev_tests::{DebianGuest, Postgres, Sites, TestLab, eventually, in_client};
 use jiff::Timestamp;
 
 use crate::states::{changed_bytes, link_bytes, newest};
-use crate::{API_PORT, Figures, median, number, rsync};
+use crate::{API_PORT, Figures, number, rsync};
 
 const LIMIT: Duration = Duration::from_secs(600);
 /// Intervals with a standby site. Each lies between two without one.
-const TURNS: usize = 3;
+const TURNS: usize = 8;
 const OFFICE: [&str; 2] = ["h1", "h2"];
 
 /// pgbench, as fast as the guest can.
@@ -25,7 +25,10 @@ struct Clients {
 impl Clients {
     fn start(lab: &TestLab) -> Self {
         let database = connect(lab);
-        let pgbench = Postgres::pgbench(lab, &["--client", "4", "--time", "86400"]).stdout(Stdio::null()).spawn();
+        let pgbench =
+            Postgres::pgbench(lab, &["--client", "4", "--time", "86400", "--progress", "5", "--progress-timestamp"])
+                .stdout(Stdio::null())
+                .spawn();
         Self { pgbench: pgbench.expect("pgbench starts"), database }
     }
 
@@ -75,6 +78,7 @@ fn with_standby(sites: Sites<'_>, clients: &mut Clients, every: Duration) -> Tur
     // This round has no base, and compares hashes.
     let (taken, _) = state_after(sites, "h3", begun);
     let (old, before) = (newest(sites, "h3"), link_bytes(sites));
+    eprintln!("an interval with a standby site begins at {}", Timestamp::now().as_second());
     let turn = std::thread::scope(|scope| {
         let speed = scope.spawn(|| clients.speed(every));
         let round = state_after(sites, "h3", taken).1.last_round.expect("a round has ended");
@@ -96,6 +100,14 @@ fn end_copies(sites: Sites<'_>) {
     });
 }
 
+/// A median would hide one interval in which the guest was held up.
+fn mean_and_error(values: &[f64]) -> (f64, f64) {
+    let count = number(values.len().try_into().expect("there are few"));
+    let mean = values.iter().sum::<f64>() / count;
+    let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (count - 1.0);
+    (mean, (variance / count).sqrt())
+}
+
 fn rounds(sites: Sites<'_>, every: Duration) -> Figures {
     let _link = sites.slow_link(&OFFICE, API_PORT);
     let mut clients = Clients::start(sites.lab);
@@ -110,7 +122,7 @@ fn rounds(sites: Sites<'_>, every: Duration) -> Figures {
     }
     drop(clients);
     let changed: Vec<f64> = turns.iter().map(|turn| changed_bytes(&turn.disks[0], &turn.disks[1])).collect();
-    let last = &turns[TURNS - 1];
+    let (last, (ratio, error)) = (&turns[TURNS - 1], mean_and_error(&ratios));
     let mut figures = rsync::measure(sites, &last.disks[0], &last.disks[1]);
     figures.extend([
         (
@@ -120,7 +132,8 @@ fn rounds(sites: Sites<'_>, every: Duration) -> Figures {
         ("age_beyond_interval_s", turns.iter().map(|turn| turn.age_s).fold(0.0, f64::max) - every.as_secs_f64()),
         ("guest_speed_ratio_lowest", ratios.iter().copied().fold(f64::MAX, f64::min)),
         ("guest_speed_ratio_highest", ratios.iter().copied().fold(0.0, f64::max)),
-        ("guest_speed_ratio", median(ratios)),
+        ("guest_speed_ratio", ratio),
+        ("guest_speed_ratio_standard_error", error),
         ("transactions_per_s", last.speed),
         ("changed_bytes", changed[TURNS - 1]),
         ("round_bytes", last.sent_bytes),
