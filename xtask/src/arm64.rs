@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 
-use crate::run::{cargo, show, target};
+use crate::run::{show, target};
 use crate::steps::step;
-use crate::{packages, setup};
+use crate::{packages, reproducible, setup};
 
 const TRIPLE: &str = "aarch64-unknown-linux-gnu";
 
@@ -25,7 +25,7 @@ pub fn build_quorum_server() -> Result<PathBuf> {
     if !compiler.exists() {
         step("unpacking a compiler for arm64", 40, || unpack(&compiler))?;
     }
-    let mut build = cargo();
+    let mut build = reproducible::cargo_without_paths();
     build
         .args([
             "build",

@@ -11,7 +11,7 @@ use crate::programs::Build;
 use crate::repository::{OWN_PACKAGES, Repository};
 use crate::run::{quiet, show, target, workspace};
 use crate::steps::step;
-use crate::{arm64, console, container, image, packages, setup};
+use crate::{arm64, console, container, image, packages, reproducible, sbom, setup};
 
 /// Whom `packaging/debian/control` names too.
 const MAINTAINER: &str = "The Evenkeel authors <evenkeel@localhost>";
@@ -45,6 +45,8 @@ pub fn build(build: Build, repository: &Repository) -> Result<PathBuf> {
         Vec::new()
     };
     packages.iter().chain(&containers).for_each(|file| println!("{}", file.display()));
+    add_documents()?;
+    repository.sign_checksums(&folder())?;
     let served = repository.add(&packages)?;
     eprintln!("The apt repository is in {}", served.display());
     Ok(served)
@@ -55,10 +57,22 @@ pub fn build_with_image(build: Build, repository: &Repository) -> Result<()> {
     let source = self::build(build, repository)?.join("evenkeel.sources");
     let own = OWN_PACKAGES.map(|name| package(name, "amd64"));
     println!("{}", image::make(&own, repository.is_served().then_some(&source))?.display());
-    Ok(())
+    repository.sign_checksums(&folder())
 }
 
-fn folder() -> PathBuf {
+/// The list of dependencies, and the manual.
+fn add_documents() -> Result<()> {
+    let name = concat!("evenkeel_", env!("CARGO_PKG_VERSION"));
+    fs::write(folder().join(format!("{name}.cdx.json")), serde_json::to_string_pretty(&sbom::document()?)?)?;
+    let mut tar = Command::new("tar");
+    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX"]);
+    tar.args([format!("--mtime=@{}", reproducible::unix_s()?), format!("--transform=s,^,{name}/,")]);
+    tar.arg("-czf").arg(folder().join(format!("{name}.manual.tar.gz"))).arg("-C").arg(workspace());
+    let pages = ["ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "README", "SECURITY", "STYLE"];
+    quiet(tar.args(["docs", "LICENSE"]).args(pages.map(|page| format!("{page}.md")))).map(drop)
+}
+
+pub fn folder() -> PathBuf {
     target().join("packages")
 }
 
@@ -74,6 +88,7 @@ fn pack(build: Build, architecture: &str, programs: &Path, ev: &Path) -> Result<
     let mut make = Command::new("dpkg-architecture");
     make.args(["--host-arch", architecture, "--command", "make", "-f", "debian/rules", "binary"]);
     make.envs((build == Build::Shared).then_some(("DPKG_DEB_COMPRESSOR_TYPE", "none")));
+    make.env("SOURCE_DATE_EPOCH", reproducible::unix_s()?.to_string());
     quiet(make.current_dir(&source))?;
     Ok(fs::remove_dir_all(&source)?)
 }
@@ -104,7 +119,8 @@ fn prepare(programs: &Path, ev: &Path, source: &Path) -> Result<()> {
     for (shell, name) in [("bash", "ev"), ("zsh", "_ev"), ("fish", "ev.fish")] {
         fs::write(completion.join(name), quiet(Command::new(ev).args(["completion", shell]))?)?;
     }
-    let (version, date) = (env!("CARGO_PKG_VERSION"), quiet(Command::new("date").arg("--rfc-email"))?);
+    let (version, time) = (env!("CARGO_PKG_VERSION"), format!("--date=@{}", reproducible::unix_s()?));
+    let date = quiet(Command::new("date").args(["--rfc-email", "--utc", &time]))?;
     let text =
         format!("evenkeel ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- {MAINTAINER}  {date}");
     fs::write(source.join("debian/changelog"), text).context("writing the version of the packages")

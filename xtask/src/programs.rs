@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::console;
 use crate::run::{cargo, show, target};
 use crate::steps::step;
+use crate::{console, reproducible};
 
 /// The programs of the product.
 pub const PROGRAMS: [&str; 7] = ["ev", "ev-am", "ev-backup", "ev-machine", "ev-quorumd", "ev-usb", "evd"];
@@ -32,7 +32,7 @@ impl Build {
 
     /// `cargo build` or `cargo test` for this build.
     pub fn cargo(self, command: &str) -> Command {
-        let mut cargo = cargo();
+        let mut cargo = if self == Self::Release { reproducible::cargo_without_paths() } else { cargo() };
         cargo.arg(command).args((self == Self::Release).then_some("--release"));
         cargo
     }

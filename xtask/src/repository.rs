@@ -4,14 +4,13 @@
 //! signature covers only the new packages, and those that the last signature has covered.
 
 use std::fs::{self, DirBuilder};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::run::{quiet, target};
+use crate::run::{quiet, replace_file, target};
 
 /// The list that `InRelease` has signed, while both files are replaced.
 const EARLIER_LIST: &str = "Packages.earlier";
@@ -138,12 +137,12 @@ impl Repository {
         index(new.path())?;
         fs::write(new.path().join("Packages"), merged(&earlier, &fs::read_to_string(new.path().join("Packages"))?))?;
         self.sign(new.path())?;
-        publish(&folder.join(EARLIER_LIST), earlier.as_bytes())?;
+        replace_file(&folder.join(EARLIER_LIST), earlier.as_bytes())?;
         for name in names {
-            publish(&folder.join(&name), &fs::read(new.path().join(&name))?)?;
+            replace_file(&folder.join(&name), &fs::read(new.path().join(&name))?)?;
         }
         fs::remove_file(folder.join(EARLIER_LIST))?;
-        publish(&folder.join("evenkeel.sources"), self.source(&folder)?.as_bytes())?;
+        replace_file(&folder.join("evenkeel.sources"), self.source(&folder)?.as_bytes())?;
         eprintln!("The fingerprint of the repository's key is {}", self.fingerprint()?);
         Ok(folder)
     }
@@ -156,21 +155,25 @@ impl Repository {
         Ok(fs::write(folder.join("InRelease"), quiet(self.gpg().args(sign).arg(release.path()))?)?)
     }
 
+    /// Writes the checksums of a release's files, their signature, and the public key.
+    pub fn sign_checksums(&self, folder: &Path) -> Result<()> {
+        let sums = folder.join("SHA256SUMS");
+        fs::write(&sums, quiet(Command::new("sh").args(["-c", "sha256sum evenkeel*"]).current_dir(folder))?)?;
+        fs::write(folder.join("key.asc"), self.public_key()?)?;
+        quiet(self.gpg().args(["--local-user", self.key(), "--yes", "--armor", "--detach-sign"]).arg(sums)).map(drop)
+    }
+
+    fn public_key(&self) -> Result<String> {
+        quiet(self.gpg().args(["--armor", "--export", "--", self.key()]))
+    }
+
     /// The file for apt's sources.
     fn source(&self, folder: &Path) -> Result<String> {
-        let key = quiet(self.gpg().args(["--armor", "--export", "--", self.key()]))?;
+        let key = self.public_key()?;
         let key: Vec<&str> = key.lines().map(|line| if line.is_empty() { "." } else { line }).collect();
         let url = self.url.clone().unwrap_or_else(|| format!("file:{}", folder.display()).replace(' ', "%20"));
         Ok(format!("Types: deb\nURIs: {url}\nSuites: ./\nSigned-By:\n {}\n", key.join("\n ")))
     }
-}
-
-/// Replaces a file in one step. A link in its place is not followed.
-fn publish(path: &Path, content: &[u8]) -> Result<()> {
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().context("a file has a folder")?)?;
-    file.write_all(content)?;
-    file.as_file().set_permissions(fs::Permissions::from_mode(0o644))?;
-    file.persist(path).map(drop).with_context(|| format!("writing {}", path.display()))
 }
 
 /// The entries of both lists. An entry has the hashes of its file, so apt refuses a file that was replaced.

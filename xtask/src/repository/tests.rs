@@ -97,3 +97,20 @@ fn apt_takes_only_our_packages_from_the_repository() {
     assert!(apt("apt-cache", &["policy", "evenkeel"]).contains("Candidate: 1"));
     assert!(apt("apt-cache", &["policy", "libc6"]).contains("Candidate: (none)"));
 }
+
+#[test]
+fn the_manuals_check_of_a_release_notices_a_changed_package_and_changed_checksums() {
+    let (site, user) = (Site::new(), Site::new());
+    let folder = site.package("built", "evenkeel", "1").parent().unwrap().to_owned();
+    site.repository.sign_checksums(&folder).unwrap();
+    let page = fs::read_to_string(workspace().join("docs/user/install.md")).unwrap();
+    let check = page.lines().find(|line| line.starts_with("gpg --import")).unwrap();
+    let after = |change: &str| {
+        let mut shell = Command::new("sh");
+        shell.env("GNUPGHOME", user.repository.trial_home()).env("LC_ALL", "C").current_dir(&folder);
+        quiet(shell.args(["-c", &format!("{change}; {check}")])).map_err(|error| error.to_string())
+    };
+    assert_eq!(after("true").unwrap(), "evenkeel_1_all.deb: OK\n");
+    assert!(after("echo >>evenkeel_1_all.deb").unwrap_err().contains("FAILED"));
+    assert!(after("sha256sum *.deb >SHA256SUMS").unwrap_err().contains("BAD signature"));
+}
