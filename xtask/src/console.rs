@@ -39,6 +39,11 @@ pub fn lint() -> Result<()> {
     in_spare_time(Command::new("npm").args(["run", "--silent", "lint"]).current_dir(folder))
 }
 
+/// Checks types and runs the unit tests, and leaves the built console as it is.
+pub fn check() -> Result<()> {
+    show(Command::new("npm").args(["run", "--silent", "check"]).current_dir(install_tools()?))
+}
+
 /// Returns the folder of the console.
 fn install_tools() -> Result<PathBuf> {
     require_node()?;

@@ -1,14 +1,14 @@
 //! `cargo xtask faults`: brings about all faults that the product promises to survive, against the real programs, and prints a table for
 //! `docs/user`. The faults themselves are `tests/src/bin/ev-faults/`.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::bench::Output;
 use crate::programs::Build;
+use crate::run::{by_lines, quiet};
 use crate::steps::step;
 use crate::{guests, setup, speed};
 
@@ -16,23 +16,19 @@ use crate::{guests, setup, speed};
 pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
     setup::run()?;
     guests::make()?;
-    let programs = Build::Shared.programs(&["ev-faults"])?;
-    let slowness = speed::slowness()?;
-    let (mut rows, mut status) = (Vec::new(), None);
-    step("bringing faults about, one after the other", 7_800, || {
-        let mut program = Command::new(programs.join("ev-faults"));
-        program
-            .arg(words)
-            .args(level.map(|level| level.to_string()))
-            .env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string())
-            .stdout(Stdio::piped());
-        let mut child = program.spawn().context("starting ev-faults")?;
-        for line in child.stdout.take().map(BufReader::new).into_iter().flat_map(BufRead::lines) {
-            rows.push(serde_json::from_str::<Value>(&line?).context("reading what a fault did")?);
-        }
-        status = Some(child.wait().context("waiting for ev-faults")?);
-        Ok(())
-    })?;
+    Build::Shared.programs(&["ev-faults"])?;
+    let (mut wanted, mut rows) = (names()?, Vec::new());
+    wanted.retain(|name| {
+        let (at, fault) = name.split_once(": ").unwrap_or_default();
+        fault.contains(words) && level.is_none_or(|level| at == format!("Level {level}"))
+    });
+    ensure!(!wanted.is_empty(), "no fault's name contains {words:?}: leave the words out to try all faults");
+    let outcome = step("bringing faults about, one after the other", 7_800, || {
+        each(wanted.iter().map(String::as_str), |_, row| {
+            rows.push(row);
+            Ok(())
+        })
+    });
     match output {
         Output::Json => println!("{}", Value::Array(rows.clone())),
         Output::Table => println!("{}", table(&rows)),
@@ -47,8 +43,26 @@ pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
         rows.len() - survived,
         rows.len()
     );
-    ensure!(status.is_some_and(|status| status.success()), "not all faults were tried; the messages above say why");
-    ensure!(!rows.is_empty(), "no fault's name contains {words:?}: leave the words out to try all faults");
+    outcome
+}
+
+fn program() -> Command {
+    Command::new(Build::Shared.folder().join("ev-faults"))
+}
+
+/// Each fault at each of its levels.
+pub fn names() -> Result<Vec<String>> {
+    Ok(quiet(program().arg("--list"))?.lines().map(str::to_owned).collect())
+}
+
+/// Tries these faults, and gives the name and the row of each one to `take`.
+pub fn each<'a>(names: impl Iterator<Item = &'a str>, mut take: impl FnMut(&str, Value) -> Result<()>) -> Result<()> {
+    let slowness = speed::slowness()?.to_string();
+    let status = by_lines(program().args(names).env(ev_pace::SLOWNESS_VARIABLE, slowness), |line| {
+        let (name, row): (String, Value) = serde_json::from_str(line).context("reading what a fault did")?;
+        take(&name, row)
+    })?;
+    ensure!(status.success(), "not all faults were tried; the messages above say why");
     Ok(())
 }
 
@@ -64,7 +78,7 @@ struct Fault<'a> {
 }
 
 /// In Markdown: one row for each fault.
-fn table(rows: &[Value]) -> String {
+pub fn table(rows: &[Value]) -> String {
     let mut faults: Vec<Fault<'_>> = Vec::new();
     for row in rows {
         let name = row["fault"].as_str().unwrap_or_default();

@@ -23,9 +23,7 @@ pub fn run(minutes: u64, only: &[String]) -> Result<()> {
     if let Some(unknown) = only.iter().find(|name| !all.contains(name)) {
         bail!("there is no fuzz target {unknown}: choose among {}", all.join(", "));
     }
-    setup::install_missing(&["g++"])?;
-    setup::install_tool("cargo-fuzz", "cargo-fuzz@^0.13")?;
-    step("building the fuzz targets", 400, || show(&mut cargo_fuzz("build")))?;
+    build()?;
     let waiting = Mutex::new(all.into_iter().filter(|name| only.is_empty() || only.contains(name)));
     let parts = Parts::default();
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -38,7 +36,13 @@ pub fn run(minutes: u64, only: &[String]) -> Result<()> {
     parts.end()
 }
 
-fn targets() -> Result<Vec<String>> {
+pub fn build() -> Result<()> {
+    setup::install_missing(&["g++"])?;
+    setup::install_tool("cargo-fuzz", "cargo-fuzz@^0.13")?;
+    step("building the fuzz targets", 400, || show(&mut cargo_fuzz("build")))
+}
+
+pub fn targets() -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(workspace().join("fuzz/fuzz_targets"))? {
         names.extend(entry?.path().file_stem().map(|name| name.to_string_lossy().into_owned()));
@@ -56,7 +60,7 @@ fn cargo_fuzz(command: &str) -> Command {
 }
 
 /// The corpus stays in the build folder, so that the next search continues this one.
-fn search(name: &str, minutes: u64) -> Result<()> {
+pub fn search(name: &str, minutes: u64) -> Result<()> {
     let (corpus, found) = (target().join("fuzz/corpus").join(name), workspace().join("fuzz/found").join(name));
     fs::create_dir_all(&corpus)?;
     fs::create_dir_all(&found)?;

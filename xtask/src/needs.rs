@@ -169,9 +169,19 @@ pub fn has_shares() -> bool {
 #[derive(Debug, Clone)]
 pub struct Test {
     pub name: String,
+    pub package: String,
+    /// The name of its program in that package.
+    pub binary: String,
     pub program: PathBuf,
     /// The folder of its package.
     pub folder: PathBuf,
+}
+
+impl Test {
+    /// Names it among all tests of the workspace.
+    pub fn full_name(&self) -> String {
+        format!("{}::{} {}", self.package, self.binary, self.name)
+    }
 }
 
 #[derive(Deserialize)]
@@ -183,6 +193,8 @@ struct Listing {
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct Suite {
+    package_name: String,
+    binary_name: String,
     binary_path: PathBuf,
     cwd: PathBuf,
     #[serde(default)]
@@ -207,9 +219,15 @@ pub fn list(arguments: &[String]) -> Result<Vec<Test>> {
     let output = cargo.stderr(Stdio::inherit()).output().context("starting cargo nextest list")?;
     ensure!(output.status.success(), "could not list the tests that {arguments:?} select");
     let listing: Listing = serde_json::from_slice(&output.stdout).context("reading the list of tests")?;
-    let of_suite = |Suite { binary_path, cwd, testcases }| {
+    let of_suite = |Suite { package_name, binary_name, binary_path, cwd, testcases }| {
         let selected = testcases.into_iter().filter(|(_, case)| case.filter_match.status == "matches");
-        selected.map(move |(name, _)| Test { name, program: binary_path.clone(), folder: cwd.clone() })
+        selected.map(move |(name, _)| Test {
+            name,
+            package: package_name.clone(),
+            binary: binary_name.clone(),
+            program: binary_path.clone(),
+            folder: cwd.clone(),
+        })
     };
     Ok(listing.rust_suites.into_values().flat_map(of_suite).collect())
 }

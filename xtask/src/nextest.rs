@@ -3,12 +3,18 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
-use crate::needs::{self, NotRun};
-use crate::run::{cargo, show, workspace};
-use crate::{junit, kvm};
+use crate::junit::{self, Case};
+use crate::kvm;
+use crate::needs::{self, NotRun, Test};
+use crate::run::{by_lines, cargo, show, workspace};
+
+/// An exit code of cargo-nextest.
+const A_TEST_HAS_FAILED: i32 = 100;
 
 /// One run of cargo-nextest.
 #[derive(Debug)]
@@ -39,6 +45,25 @@ impl Run {
         Self::of(profile, &["--filterset", filter].map(str::to_owned), slowness)
     }
 
+    pub fn exactly(profile: &'static str, tests: &[Test], slowness: f64) -> Result<Self> {
+        let filter = |Test { name, package, binary, .. }: &Test| {
+            ["--filterset".to_owned(), format!("test(={name}) & package(={package}) & binary(={binary})")]
+        };
+        Self::of(profile, &tests.iter().flat_map(filter).collect::<Vec<_>>(), slowness)
+    }
+
+    /// Runs the tests, and gives each one to `take` as soon as it has ended. A failed test is no error.
+    pub fn each(mut self, mut take: impl FnMut(Case) -> Result<()>) -> Result<()> {
+        // Without `-plus`, the results of a program would come only after its last test.
+        self.command.env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1").env("NEXTEST_MESSAGE_FORMAT", "libtest-json-plus");
+        self.command.env("NEXTEST_RETRIES", "0");
+        self.by(|command| {
+            let status = by_lines(command, |line| ended(line)?.map_or(Ok(()), &mut take))?;
+            ensure!(matches!(status.code(), Some(0 | A_TEST_HAS_FAILED)), "cargo nextest has failed ({status})");
+            Ok(())
+        })
+    }
+
     /// Runs the tests with their output on ours.
     pub fn show(self) -> Result<()> {
         self.by(show)
@@ -55,6 +80,17 @@ impl Run {
         }
         outcome
     }
+}
+
+/// The test whose end a line of cargo-nextest reports, with the name of [`Test::full_name`].
+fn ended(line: &str) -> Result<Option<Case>> {
+    let said: Value = serde_json::from_str(line).with_context(|| format!("reading {line:?}"))?;
+    let case = |(name, took_s): (&str, f64)| Case {
+        name: name.replace('$', " "),
+        took: Duration::from_secs_f64(took_s),
+        has_passed: said["event"] == "ok",
+    };
+    Ok(said["name"].as_str().zip(said["exec_time"].as_f64()).map(case))
 }
 
 /// These arguments of cargo-nextest, for all packages unless they name one. Cargo ignores `-p` beside `--workspace`.

@@ -90,13 +90,18 @@ pub fn run() -> Result<()> {
 /// Installs all packages, and the other programs that tests run.
 pub fn for_tests() -> Result<()> {
     run()?;
-    install_tool("cargo-nextest", NEXTEST)?;
+    for_listing()?;
     second_qemu::ensure()?;
     second_restic::ensure()?;
     boot_loaders::ensure()?;
     net_snmp::ensure()?;
     prometheus::ensure()?;
     if console::has_node() { typescript::ensure() } else { Ok(()) }
+}
+
+/// Installs the program that lists and runs the tests.
+pub fn for_listing() -> Result<()> {
+    install_tool("cargo-nextest", NEXTEST)
 }
 
 /// Gets the programs that only the slow tests run.

@@ -13,9 +13,14 @@ use crate::{guests, setup, speed};
 pub fn run(minutes: u64, seed: u64) -> Result<()> {
     setup::run()?;
     guests::make_small()?;
-    let programs = Build::Shared.programs(&["ev-soak"])?;
+    Build::Shared.programs(&["ev-soak"])?;
+    built(minutes, seed)
+}
+
+/// The same, when all is built.
+pub fn built(minutes: u64, seed: u64) -> Result<()> {
     let slowness = speed::slowness()?;
-    let mut soak = Command::new(programs.join("ev-soak"));
+    let mut soak = Command::new(Build::Shared.folder().join("ev-soak"));
     soak.args([minutes, seed].map(|number| number.to_string())).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
     step("mixing random operations with faults", minutes * 60 + 60, || show(&mut soak))
         .with_context(|| format!("to make the same choices again: cargo xtask soak --minutes {minutes} --seed {seed}"))

@@ -150,25 +150,35 @@ fn why_not_here() -> Option<&'static str> {
 
 /// Runs those of these tests that need KVM, VLANs or shares, each although another one has failed.
 pub fn test(selected: &[Test]) -> Result<()> {
-    let tests: Vec<&Test> =
-        selected.iter().filter(|test| needs::need_of(&test.name).is_some_and(Need::is_for_kvm)).collect();
+    let mut tests = selected.to_vec();
+    tests.retain(|test| needs::need_of(&test.name).is_some_and(Need::is_for_kvm));
     ensure!(!tests.is_empty(), "none of the selected tests needs KVM, VLANs or shares: run them without --kvm");
-    let runner = Runner::new(&target().join("debug"))?;
-    let job =
-        |test: &&Test| runner.job(&test.name, &test.program, &test.folder, &["--exact", &test.name, "--nocapture"]);
-    let jobs = tests.iter().map(job).collect::<Result<Vec<_>>>()?;
-    heading(&format!("running {} tests under KVM; their logs are kept in {}", tests.len(), runner.logs.display()));
     let mut cases = Vec::new();
-    for (test, job) in tests.iter().zip(&jobs) {
-        let start = Instant::now();
-        let has_passed = runner.test(&test.name, job)?;
-        cases.push(Case { name: test.name.clone(), took: start.elapsed(), has_passed });
-        junit::keep("kvm", &junit::report("kvm", &cases))?;
-    }
+    each(&tests, |_, case| {
+        cases.push(case);
+        junit::keep("kvm", &junit::report("kvm", &cases))
+    })?;
     let failed = cases.iter().filter(|case| !case.has_passed).count();
     eprintln!("{} passed, {failed} failed", tests.len() - failed);
     ensure!(failed == 0, "{failed} tests failed under KVM");
     Ok(())
+}
+
+/// Runs these tests, and gives each one to `take` when it has ended.
+pub fn each(tests: &[Test], mut take: impl FnMut(&Test, Case) -> Result<()>) -> Result<()> {
+    if tests.is_empty() {
+        return Ok(());
+    }
+    let runner = Runner::new(&target().join("debug"))?;
+    let job =
+        |test: &Test| runner.job(&test.name, &test.program, &test.folder, &["--exact", &test.name, "--nocapture"]);
+    let jobs = tests.iter().map(job).collect::<Result<Vec<_>>>()?;
+    heading(&format!("running {} tests under KVM; their logs are kept in {}", tests.len(), runner.logs.display()));
+    tests.iter().zip(&jobs).try_for_each(|(test, job)| {
+        let start = Instant::now();
+        let has_passed = runner.test(&test.name, job)?;
+        take(test, Case { name: test.name.clone(), took: start.elapsed(), has_passed })
+    })
 }
 
 /// Runs the demo's program, which is in `built`, with these arguments.

@@ -4,6 +4,7 @@
 mod faults;
 mod trial;
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ev_tests::{Load, Pool, Protected, System, TestLab};
@@ -14,45 +15,49 @@ use trial::{Guest, Row};
 /// The product's own setting, in milliseconds. Tests have a longer one, because their machines are slow.
 const STORAGE_TIMEOUT: &str = "3000";
 
-/// `ev-faults [WORDS [LEVEL]]`: only faults whose names contain the words, only at that level.
+/// `ev-faults --list` prints the names, and `ev-faults NAME…` tries those faults.
 fn main() {
-    let wanted = std::env::args().nth(1).unwrap_or_default();
-    let wanted_level: Option<u8> = std::env::args().nth(2).and_then(|text| text.parse().ok());
-    let mut failed = 0;
-    for level in (1..=3).filter(|level| wanted_level.is_none_or(|wanted| wanted == *level)) {
-        let faults: Vec<&Fault> =
-            FAULTS.iter().filter(|fault| fault.levels.contains(&level) && fault.name.contains(&wanted)).collect();
-        failed += try_at(level, &faults);
-    }
-    if failed > 0 {
-        eprintln!("{failed} faults were not survived, or had a false alert");
-        std::process::exit(1);
-    }
-}
-
-/// All faults in one lab. After one that was not survived, or when the guest's disk fills up, the others get a new lab.
-fn try_at(level: u8, faults: &[&Fault]) -> usize {
-    let mut faults = faults.iter().peekable();
-    let mut failed = 0;
-    while faults.peek().is_some() {
-        eprintln!("starting two hosts, a quorum server and a guest at Level {level}");
-        let lab = TestLab::up(2, 1);
-        let (pool, load) = start(&lab, level);
-        pool.ok("h1", &["pool-set", "--storage-timeout", STORAGE_TIMEOUT]);
-        let mut guest = Guest::new(&lab, pool, level, load);
-        for fault in faults.by_ref() {
-            eprintln!("Level {level}: {}", fault.name);
-            let row = catch_unwind(AssertUnwindSafe(|| guest.suffer(fault)));
-            let is_lost = row.is_err();
-            let row = row.unwrap_or_else(|_| Row::not_survived(fault.name, level));
-            failed += usize::from(!row.ok);
-            println!("{}", serde_json::to_string(&row).expect("text and numbers"));
-            if is_lost || !guest.has_room() {
-                break;
+    let wanted: Vec<String> = std::env::args().skip(1).collect();
+    TestLab::remove_all_at_ctrl_c();
+    for level in 1..=3 {
+        let all = FAULTS.iter().filter(|fault| fault.levels.contains(&level));
+        if wanted == ["--list"] {
+            all.for_each(|fault| println!("{}", name(fault, level)));
+            continue;
+        }
+        let mut left: VecDeque<&Fault> = all.filter(|fault| wanted.contains(&name(fault, level))).collect();
+        while !left.is_empty() {
+            if catch_unwind(AssertUnwindSafe(|| try_in_one_lab(level, &mut left))).is_err() {
+                let fault = left.pop_front().expect("the last lab could not be removed");
+                print(fault, level, &Row::not_survived(fault.name, level));
             }
         }
     }
-    failed
+}
+
+fn name(fault: &Fault, level: u8) -> String {
+    format!("Level {level}: {}", fault.name)
+}
+
+fn print(fault: &Fault, level: u8, row: &Row) {
+    println!("{}", serde_json::json!([name(fault, level), row]));
+}
+
+/// Ends when the guest's disk fills up. A fault that is not survived causes a panic, and stays the first one of `left`.
+fn try_in_one_lab(level: u8, left: &mut VecDeque<&Fault>) {
+    eprintln!("starting two hosts, a quorum server and a guest at Level {level}");
+    let lab = TestLab::up(2, 1);
+    let (pool, load) = start(&lab, level);
+    pool.ok("h1", &["pool-set", "--storage-timeout", STORAGE_TIMEOUT]);
+    let mut guest = Guest::new(&lab, pool, level, load);
+    while let Some(fault) = left.front() {
+        eprintln!("{}", name(fault, level));
+        print(fault, level, &guest.suffer(fault));
+        left.pop_front();
+        if !guest.has_room() {
+            break;
+        }
+    }
 }
 
 fn start(lab: &TestLab, level: u8) -> (Pool<'_>, Load) {
