@@ -3,6 +3,7 @@
 //! A tier has parts. Each part runs although another one has failed. Parts that only compute run beside the others with the lowest
 //! priority, because most other tests wait for daemons and guests.
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,19 +12,21 @@ use anyhow::{Context, Result, ensure};
 use crate::needs::{self, Need};
 use crate::nextest::{self, Run};
 use crate::programs::{self, Build};
-use crate::progress::Progress;
 use crate::repository::Repository;
-use crate::run::{cargo, in_spare_time, show, target, together, workspace};
+use crate::run::{cargo, in_spare_time, show, together, workspace};
 use crate::steps::{self, Parts, heading};
-use crate::{changes, console, dependencies, guests, junit, kvm, packaging, released, setup, speed, tidy, tiers};
+use crate::{
+    advisories, changes, console, dependencies, guests, junit, kvm, old_labs, packaging, released, setup, speed, tidy,
+    tiers,
+};
 
 /// Which tests run.
 #[derive(Debug, Clone, Copy)]
 pub enum Selection<'a> {
     /// The tests that each change must pass: see [`tiers`].
     EachChange,
-    /// All tests but the long ones, with new seeds. See [`Progress`] for a run that `continues`.
-    All { continues: bool },
+    /// All tests but the long ones, with new seeds.
+    All,
     /// The long tests, with the programs as users get them.
     Long,
     /// The tests that these arguments of cargo-nextest select.
@@ -41,7 +44,7 @@ const USUAL_SCHEDULES_PERCENT: &str = "20";
 pub fn all() -> Result<()> {
     console::require_node()?;
     with_report(|parts| {
-        parts.run("checking the format", 2, || show(cargo().args(["fmt", "--all", "--check"])));
+        parts.run("checking the format", 2, check_format);
         parts.run("checking sizes, first lines, imports and leftovers", 1, tidy::run);
         parts.run("checking licences, bans and sources of dependencies", 2, dependencies::check);
         each_change(parts, prepare(guests::make_small)?, || {
@@ -58,16 +61,7 @@ pub fn test(selection: Selection<'_>) -> Result<()> {
     }
     match selection {
         Selection::EachChange => with_report(|parts| each_change(parts, prepare(guests::make_small)?, || ())),
-        Selection::All { continues } => {
-            let file = target().join("progress-of-all.json");
-            if continues {
-                let progress = Progress::resume(workspace(), file)?;
-                continue_report(|parts| all_but_long(parts, &progress))
-            } else {
-                let progress = Progress::begin(workspace(), file)?;
-                with_report(|parts| all_but_long(parts, &progress))
-            }
-        }
+        Selection::All => with_report(all_but_long),
         Selection::Long => with_report(long),
         Selection::By(arguments) => {
             let run = Run::of("selected", arguments, prepare(for_any_test)?)?;
@@ -90,10 +84,6 @@ pub fn write_reference() -> Result<()> {
 /// Runs a tier, and keeps the times of its steps.
 fn with_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
     junit::clear()?;
-    continue_report(tier)
-}
-
-fn continue_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
     let parts = Parts::default();
     let outcome = tier(&parts);
     junit::keep("steps", &junit::report("steps", &steps::finished()))?;
@@ -101,13 +91,14 @@ fn continue_report(tier: impl FnOnce(&Parts) -> Result<()>) -> Result<()> {
     outcome.and(parts.end())
 }
 
-fn for_any_test() -> Result<()> {
+pub fn for_any_test() -> Result<()> {
     setup::for_slow_tests().and_then(|()| guests::make())
 }
 
 /// Gets what the tests need while they are built. Returns the slowness of this machine.
-fn prepare(make_guests: fn() -> Result<()>) -> Result<f64> {
+pub fn prepare(make_guests: fn() -> Result<()>) -> Result<f64> {
     setup::require_root()?;
+    old_labs::remove();
     check_room()?;
     let get = || setup::for_tests().and_then(|()| console::build_if_old()).and_then(|()| make_guests());
     let (built, got) = together(programs::build_tests, get);
@@ -133,24 +124,19 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
     Ok(())
 }
 
-fn all_but_long(parts: &Parts, progress: &Progress) -> Result<()> {
+fn all_but_long(parts: &Parts) -> Result<()> {
     Need::Tracking.require("--all")?;
     let (slowness, first_seed) = (prepare(for_any_test)?, first_seed()?);
     let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::all()), slowness)?;
     decisions.command.env(FIRST_SEED, &first_seed);
     // To list tests needs the lock that the documentation holds later.
-    let listed = |part: tiers::Part| Ok((Run::filtered(part.profile, &part.filter, slowness)?, part));
-    let programs: Vec<_> = tiers::parts_of_all().into_iter().map(listed).collect::<Result<_>>()?;
+    let programs = Run::filtered("programs", &tiers::programs(&tiers::all()), slowness)?;
     together(
-        || {
-            for (run, part) in programs {
-                parts.run(part.name, part.usual_s, || progress.once(part.profile, || run.show()));
-            }
-        },
+        || parts.run("running the tests of programs, and the scenarios", 12_000, || programs.show()),
         || {
             let name = format!("running the tests of decisions, and simulations with {FIRST_SEED}={first_seed}");
-            parts.run(&name, 1_200, || progress.once("decisions", || decisions.by(in_spare_time)));
-            parts.run("building the code's documentation", 400, || progress.once("documentation", document));
+            parts.run(&name, 1_200, || decisions.by(in_spare_time));
+            parts.run("building the code's documentation", 400, document);
         },
     );
     Ok(())
@@ -160,21 +146,27 @@ fn long(parts: &Parts) -> Result<()> {
     Need::Tracking.require("--long")?;
     Need::Node.require("--long")?;
     let slowness = prepare(for_any_test)?;
-    parts.run("checking dependencies for known vulnerabilities", 300, dependencies::check_advisories);
-    guests::machine::ensure()?;
-    released::ensure()?;
-    packaging::build_with_image(Build::Release, &Repository::default())?;
+    parts.run("checking dependencies for known vulnerabilities", 300, advisories::check);
+    let programs = prepare_long()?;
     let mut run = Run::filtered("long", &tiers::long(), slowness)?;
-    run.command.env("EV_TEST_PROGRAMS", Build::Release.programs(&["ev-lab"])?);
+    run.command.env("EV_TEST_PROGRAMS", programs);
     parts.run("running the long tests with optimised programs", 4_200, || run.show());
     Ok(())
 }
 
+/// Builds what the long tests install. Returns the folder of the optimised programs.
+pub fn prepare_long() -> Result<PathBuf> {
+    guests::machine::ensure()?;
+    released::ensure()?;
+    packaging::build_with_image(Build::Release, &Repository::default())?;
+    Build::Release.programs(&["ev-lab"])
+}
+
 /// The variable with the first seed of each simulation.
-const FIRST_SEED: &str = "EVENKEEL_FIRST_SEED";
+pub const FIRST_SEED: &str = "EVENKEEL_FIRST_SEED";
 
 /// A seed that no earlier run has used, unless the caller has set one.
-fn first_seed() -> Result<String> {
+pub fn first_seed() -> Result<String> {
     let new = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() * 1_000_000;
     Ok(std::env::var(FIRST_SEED).unwrap_or_else(|_| new.to_string()))
 }
@@ -186,12 +178,16 @@ fn checker(command: &str) -> Command {
     cargo
 }
 
-fn lint() -> Result<()> {
+pub fn check_format() -> Result<()> {
+    show(cargo().args(["fmt", "--all", "--check"]))
+}
+
+pub fn lint() -> Result<()> {
     in_spare_time(checker("clippy").args(["--all-targets", "--keep-going", "--", "--deny", "warnings"]))
 }
 
 /// Fails when the documentation links to something that does not exist.
-fn document() -> Result<()> {
+pub fn document() -> Result<()> {
     in_spare_time(checker("doc").args(["--no-deps", "--keep-going"]).env("RUSTDOCFLAGS", "--deny warnings"))
 }
 

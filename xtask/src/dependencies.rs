@@ -8,7 +8,6 @@ use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
 use crate::run::{cargo, quiet, show, workspace};
-use crate::setup;
 
 #[derive(Deserialize)]
 struct Rules {
@@ -63,12 +62,6 @@ pub fn check() -> Result<()> {
         return Ok(());
     }
     bail!("dependencies that deny.toml does not allow:\n{}", complaints.join("\n"))
-}
-
-/// Fails if the RustSec database, which cargo-deny downloads, knows a vulnerability of a dependency.
-pub fn check_advisories() -> Result<()> {
-    setup::install_tool("cargo-deny", "cargo-deny")?;
-    show(cargo().args(["deny", "check"]))
 }
 
 fn complaints(package: &Package, rules: &Rules) -> Vec<String> {

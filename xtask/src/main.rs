@@ -1,5 +1,6 @@
 //! Everything a developer runs: `cargo xtask help`.
 
+mod advisories;
 mod arm64;
 mod bench;
 mod boot_loaders;
@@ -20,12 +21,13 @@ mod kvm;
 mod needs;
 mod net_snmp;
 mod nextest;
+mod old_labs;
 mod packages;
 mod packaging;
 mod programs;
-mod progress;
 mod prometheus;
 mod python;
+mod release;
 mod released;
 mod repository;
 mod reproducible;
@@ -71,9 +73,6 @@ enum Command {
         /// Run all tests but the long ones, with new seeds for the simulations. On two processors it takes about three hours
         #[arg(long)]
         all: bool,
-        /// With --all: continue a run that was stopped. Its parts that have ended keep their results
-        #[arg(long = "continue", requires = "all", conflicts_with = "nextest")]
-        continues: bool,
         /// Run the long tests, as before a release: many busy guests, the packages, twenty snapshots. It takes about 90 minutes
         #[arg(long, conflicts_with_all = ["all", "kvm", "nextest"])]
         long: bool,
@@ -141,7 +140,7 @@ enum Command {
     Pictures,
     /// Write the references of commands, settings and alerts in docs/reference again, from the programs
     Reference,
-    /// Build the Debian packages and the container archives into target/packages, and a signed apt repository. Built on Debian 12, they are for Debian 12 and 13
+    /// Build the Debian packages, the container archives, the manual, the list of dependencies and their signed checksums into target/packages, and a signed apt repository. Built on Debian 12, they are for Debian 12 and 13
     Package {
         #[command(flatten)]
         repository: repository::Repository,
@@ -152,6 +151,8 @@ enum Command {
         #[arg(long, conflicts_with_all = ["folder", "url", "key"])]
         test_build: bool,
     },
+    /// Run each test of each tier that has no result for these sources yet. It takes a day, and continues after Ctrl+C
+    Release(release::Release),
     /// Run what continuous integration runs: format, licences, lints, tests
     Ci,
     /// Check licences, bans and sources of dependencies by deny.toml
@@ -171,7 +172,7 @@ fn main() -> ExitCode {
         Command::Test { kvm: true, nextest, .. } => ci::test(Selection::Kvm(&nextest)),
         Command::Test { nextest, .. } if !nextest.is_empty() => ci::test(Selection::By(&nextest)),
         Command::Test { long: true, .. } => ci::test(Selection::Long),
-        Command::Test { all: true, continues, .. } => ci::test(Selection::All { continues }),
+        Command::Test { all: true, .. } => ci::test(Selection::All),
         Command::Test { .. } => ci::test(Selection::EachChange),
         Command::Demo { stay: true, .. } => demo::stay(),
         Command::Demo { kvm: true, rounds, .. } => demo::under_kvm(rounds),
@@ -193,6 +194,7 @@ fn main() -> ExitCode {
                 packaging::build(build, &repository).map(drop)
             }
         }
+        Command::Release(release) => release.run(),
         Command::Ci => ci::all(),
         Command::Deny => dependencies::check(),
         Command::Tidy => tidy::run(),

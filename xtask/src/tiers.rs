@@ -123,36 +123,6 @@ fn chosen_scenarios() -> String {
     EACH_CHANGE.map(|(_, name)| format!("test(={name})")).join(" | ")
 }
 
-/// Tests of `--all` that run together, for an hour at most.
-pub struct Part {
-    pub name: &'static str,
-    /// Of `.config/nextest.toml`.
-    pub profile: &'static str,
-    pub usual_s: u64,
-    pub filter: String,
-}
-
-/// Each test of `--all` that is no decision is in the first part that selects it.
-/// The parts run from the last to the first, because a scenario that no change runs is most likely to fail.
-pub fn parts_of_all() -> Vec<Part> {
-    let first = format!("not binary(scenarios) | {}", chosen_scenarios());
-    let parts = [
-        ("running the tests of programs, and one scenario for each kind of fault", "programs", 2_400, first.as_str()),
-        ("running the scenarios of Level 3", "level-3", 3_400, "test(/^(level3|hanging_disks)::|level_3/)"),
-        ("running the other scenarios from a to d", "a-to-d", 2_700, "test(/^[a-d]/)"),
-        ("running the remaining scenarios", "e-to-z", 2_700, "all()"),
-    ];
-    let mut left = programs(&all());
-    let part = |(name, profile, usual_s, selected)| {
-        let filter = format!("({left}) & ({selected})");
-        left = format!("({left}) & not ({selected})");
-        Part { name, profile, usual_s, filter }
-    };
-    let mut parts: Vec<Part> = parts.into_iter().map(part).collect();
-    parts.reverse();
-    parts
-}
-
 pub fn all() -> String {
     format!("not ({LONG})")
 }
