@@ -130,6 +130,19 @@ impl Guest {
     /// # Errors
     /// Anything that keeps QEMU from running; then none is left running. Nor is one if the future is dropped.
     pub async fn start(qemu: &Qemu, accelerator: &Accelerator, spec: &GuestSpec) -> Result<Self, StartError> {
+        Self::start_unless(qemu, accelerator, spec, std::future::pending()).await
+    }
+
+    /// The same, but QEMU is ended if `cancelled` returns before it answers. It does not answer while its disks are not served.
+    ///
+    /// # Errors
+    /// As for [`Self::start`]. A cancelled start gives [`StartError::Ended`].
+    pub async fn start_unless(
+        qemu: &Qemu,
+        accelerator: &Accelerator,
+        spec: &GuestSpec,
+        cancelled: impl Future<Output = ()>,
+    ) -> Result<Self, StartError> {
         let info = qemu.probe().await?;
         if !info.machines.contains(&spec.machine) {
             return Err(StartError::NoMachine { version: info.version, machine: spec.machine.clone() });
@@ -148,7 +161,13 @@ impl Guest {
         let shared = Shared { process, paths: spec.paths.clone(), qmp: Mutex::new(None), log_start };
         let guest = Self { shared: Arc::new(shared) };
         let unfinished = KillOnDrop(Some(Arc::clone(&guest.shared.process)));
-        guest.answers().await?;
+        tokio::select! {
+            answered = guest.answers() => answered?,
+            () = cancelled => {
+                guest.kill().map_err(|source| StartError::Watch { source })?;
+                return Err(StartError::Ended { exit: guest.exited().await, log: guest.log_tail() });
+            }
+        }
         unfinished.disarm();
         guest.tend_logs();
         Ok(guest)

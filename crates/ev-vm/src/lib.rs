@@ -32,7 +32,7 @@ pub mod tpm;
 mod user;
 
 pub use accelerator::Accelerator;
-pub use guest::{Exit, Guest};
+pub use guest::{Exit, Guest, StartError};
 pub use hot_plug::{PlugError, Pluggable, RELEASE_TIME_MAX};
 pub use input::InputError;
 pub use offer::OfferError;

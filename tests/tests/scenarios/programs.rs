@@ -35,3 +35,17 @@ fn a_killed_evd_or_am_leaves_the_guest_running_and_a_killed_qemu_is_started_agai
     protected.one_guest_process();
     protected.assert_owner_moved(0..=0);
 }
+
+#[test]
+fn a_vm_is_forced_off_while_its_qemu_is_still_starting() {
+    let lab = TestLab::up(2, 1);
+    let pool = ev_tests::Pool::create(&lab);
+    pool.ok("h1", &["vm-create", "db", "--memory", "64", "--disk", "8M"]);
+    pool.ok("h1", &["vm-protect", "db", "--level", "2", "--wait"]);
+    for pause_ms in (0..200).step_by(10) {
+        pool.ok("h1", &["vm-start", "db"]);
+        std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+        pool.ok("h1", &["vm-force-off", "db", "--wait", "--timeout", "25"]);
+    }
+    pool.ok("h1", &["vm-start", "db", "--wait"]);
+}

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use ev_core::ids::Generation;
-use ev_vm::{Event, EventKind, Guest, GuestSpec, Qemu, RunState, ShutdownReason};
+use ev_vm::{Event, EventKind, Guest, GuestSpec, Qemu, RunState, ShutdownReason, StartError};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{Notify, broadcast, mpsc};
 use tokio::time::sleep;
 
 use super::{GuestNotice, Notice, Order, accelerator_name};
@@ -31,12 +31,13 @@ pub async fn start(
     mut orders: mpsc::Receiver<Order>,
     notices: mpsc::Sender<Notice>,
 ) {
+    let cancel = Notify::new();
     let launch = async {
         let accelerator = qemu.accelerator(&spec.user).await;
         if let Some(notice) = accelerator.notice() {
             tracing::warn!("{notice}");
         }
-        let guest = Guest::start(&qemu, &accelerator, &spec).await;
+        let guest = Guest::start_unless(&qemu, &accelerator, &spec, cancel.notified()).await;
         guest.map(|guest| (guest, accelerator_name(&accelerator)))
     };
     tokio::pin!(launch);
@@ -49,7 +50,10 @@ pub async fn start(
             Some(order) = orders.recv() => match order {
                 Order::Pause => wish = Some(Wish::Stand),
                 Order::Resume => wish = Some(Wish::Run),
-                Order::Kill => kill = true,
+                Order::Kill => {
+                    kill = true;
+                    cancel.notify_one();
+                }
                 Order::Powerdown => {}
             },
         }
@@ -62,6 +66,9 @@ pub async fn start(
             let up = GuestNotice::Up { guest: guest.clone(), accelerator: Some(accelerator), running: true };
             let _ = notices.send((since, up)).await;
             keep(since, guest, wish, orders, notices).await;
+        }
+        Err(StartError::Ended { exit, log }) if kill => {
+            let _ = notices.send((since, GuestNotice::Gone { exit, shutdown: None, log })).await;
         }
         Err(error) => {
             let _ = notices.send((since, GuestNotice::StartFailed(error.to_string()))).await;
