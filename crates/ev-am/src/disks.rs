@@ -6,6 +6,7 @@ mod grow;
 mod missing;
 mod prepared;
 mod restore;
+mod unlinked;
 mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +67,7 @@ struct Slot {
     trial: Trial,
     /// While it is there, a person's file or device is known to have nothing but this replica.
     witness: Option<witness::Witness>,
+    opened: Option<unlinked::OpenedFile>,
 }
 
 enum State {
@@ -128,6 +130,7 @@ impl Disks {
                 {
                     tracing::error!(disk = %slot.spec.disk, error = why, "the replica on this host can't be used");
                 }
+                slot.opened = unlinked::OpenedFile::of(&slot.spec, &state);
                 slot.witness = witness::Witness::of(&slot.spec, &state).or(slot.witness.take());
                 (slot.state, slot.is_tried) = (state, true);
             }
@@ -402,7 +405,7 @@ impl Slot {
         let state = State::Broken { fault: Fault::Lost, why: "there is no replica here yet".into() };
         let is_in_guest = disk.presence.is_now();
         let (retries, trial) = (Retries::default(), Trial::default());
-        Self { place, is_in_guest, location, spec, state, is_tried: false, retries, trial, witness: None }
+        Self { place, is_in_guest, location, spec, state, is_tried: false, retries, trial, witness: None, opened: None }
     }
 
     /// The storage can be mounted elsewhere by now. A replica that is open stays as it is.

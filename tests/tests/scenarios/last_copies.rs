@@ -192,3 +192,28 @@ fn a_persons_files_stay_replicas_when_the_drives_with_their_metadata_are_replace
     }
     assert!(["h1", "h2"].iter().all(|host| fs::read(lab.further(host, "db.raw")).unwrap() == vec![1; 8 << 20]));
 }
+
+#[test]
+fn a_file_that_is_deleted_or_replaced_while_it_is_open_is_an_alert_whose_advice_saves_the_data() {
+    let lab = TestLab::up(2, 1);
+    let (pool, own, data) = (Pool::create(&lab), lab.further("h1", "db.raw"), vec![7; 8 << 20]);
+    fs::write(&own, &data).unwrap();
+    pool.ok("h1", &["vm-import", "web", own.to_str().unwrap(), "--memory", "64", "--host", "h1"]);
+    pool.ok("h1", &["vm-create", "db", "--memory", "64", "--existing-disk", &format!("h1:{}", own.display())]);
+    for (vm, file) in [("web", replica(&lab, "h1", &pool.vm("h1", "web"))), ("db", own)] {
+        pool.ok("h1", &["vm-start", vm, "--wait"]);
+        fs::remove_file(&file).unwrap();
+        if vm == "db" {
+            fs::write(&file, vec![8; data.len()]).unwrap();
+        }
+        eventually("the alert", Duration::from_secs(30), || {
+            let alerts = pool.ok("h1", &["alert-list", "--output", "json"]);
+            alerts.contains(&format!("{} was deleted or replaced", file.display())).then_some(()).ok_or(alerts)
+        });
+        let saved = format!("{vm}-saved");
+        pool.ok("h1", &["vm-force-off", vm, "--wait"]);
+        pool.ok("h1", &["vm-snapshot", vm, "--name", "last", "--wait"]);
+        pool.ok("h1", &["snapshot-clone", vm, "last", &saved, "--wait"]);
+        assert!(fs::read(replica(&lab, "h1", &pool.vm("h1", &saved))).unwrap() == data);
+    }
+}

@@ -32,6 +32,7 @@ impl Am {
     fn troubles(&self) -> Vec<String> {
         let mut troubles: Vec<String> = self.troubles.list(&self.keeper.vm().config).collect();
         troubles.extend(self.halt_in_words());
+        troubles.extend(self.disks.unlinked_in_words());
         troubles.extend(Lack::LibraryFile.text(&self.config.run_dir));
         if let Some(guest) = self.part.guest() {
             troubles.extend(guest.nics.troubles());

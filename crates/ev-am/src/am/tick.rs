@@ -52,6 +52,7 @@ impl Am {
         }
         if repair {
             self.memory.look();
+            self.disks.look_for_unlinked();
             self.disks.close_without_metadata(&self.keeper.vm().authority);
         }
         if repair && self.disks.all_open().is_none() {
