@@ -64,6 +64,9 @@ pub struct Holding {
     /// The standby site can't fetch the next state.
     #[serde(default)]
     pub is_hindered: bool,
+    /// The VM is on there.
+    #[serde(default)]
+    pub is_on: bool,
 }
 
 /// The standby asks for a snapshot.

@@ -14,6 +14,7 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
 use super::{Holding, Offer, OfferWanted, Report, Role, Source, Stance};
+use crate::authority::Power;
 use crate::ids::{HostId, PoolId, SnapshotId, VmId};
 use crate::pool::{PoolState, SnapshotPurpose};
 use crate::schedules::Keep;
@@ -160,6 +161,7 @@ pub fn report(state: &PoolState, source: &Source, unix_ms: u64) -> Report {
         let has_trouble = state.sites.custody.get(&vm).is_some_and(|custody| custody.trouble.is_some());
         Holding {
             is_owner: state.vms.contains_key(&vm) && state.owns(vm),
+            is_on: state.vms.get(&vm).is_some_and(|vm| vm.authority.power != Power::Off),
             newest: newest.map(|(one, _)| one.id),
             age_ms,
             is_hindered: source.seen.vms[&vm].obstacle.is_some()

@@ -66,6 +66,9 @@ fn a_hand_over_needs_a_ready_site_and_a_comparison_mends_each_rotten_block() {
     newest_disk(sites).write_all_at(b"rotten", 4 << 20).unwrap();
     sites.ok("h1", "standby-hand-over shop --yes --wait");
     assert_starts_whole(sites, "--compare");
+    sites.refused("h1", "standby-start shop --other-site-is-off --yes", "shop is on there");
+    lab.kill("h3").unwrap();
+    sites.ok("h1", "standby-start shop --other-site-is-off --yes --wait");
 }
 
 #[test]

@@ -244,6 +244,7 @@ impl EventKind {
             | Self::VmEnded { clean: false, .. }
             | Self::JobFailed { .. }
             | Self::ReceiverCutOff { .. }
+            | Self::SitesChanged { news: crate::sites::SiteNews::Unreadable(_) }
             | Self::SnapshotLost { .. }
             | Self::DriveRenamed { .. }
             | Self::ReplicaLost { .. }

@@ -77,7 +77,8 @@ impl PoolState {
                 custody.assume(Role::Taking { id, is_fitted: false }, unix_ms);
             }
             None if custody.has_own_data => self.own(unix_ms, vm.id, custody),
-            Some(_) | None => return Err(SiteRefusal::NoState(vm.name.clone()).into()),
+            Some(_) => return expect(vm, false),
+            None => return Err(SiteRefusal::NoState(vm.name.clone()).into()),
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Checks a person's request to move VMs to another site. `steps` carries it out.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ev_api::site::{SiteHandOver, SiteStart};
@@ -8,7 +9,7 @@ use ev_api::vm::Done;
 use ev_api::{ApiError, ErrorCode};
 use ev_core::ids::PoolId;
 use ev_core::pool::PoolState;
-use ev_core::sites::{Catalog, CustodyChange, Role, SiteRefusal, Stance, is_late};
+use ev_core::sites::{Catalog, CustodyChange, Report, Role, SiteRefusal, Stance, is_late};
 use ev_core::vm::Vm;
 
 use super::link::Remote;
@@ -20,6 +21,8 @@ use crate::ops::{Call, resolve};
 
 /// After a disaster, a start waits this long for a sign that the other site still runs the VM.
 const SIGN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a standby site, which reports every five seconds.
+const STANDBY_SIGN_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A hand-over waits this long for the standby site's next report, and looks for it at this interval.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -63,11 +66,12 @@ pub async fn hand_over(call: &Call, how: SiteHandOver) -> Result<Done, ApiError>
     for vm in vms.into_iter().rev().filter(|vm| !is_leaving_for(&state, vm, standby.pool)) {
         change_vm(call, vm.id, CustodyChange::Leave { site: site.to_owned() }).await?;
     }
-    Ok(Done::noting(vec![format!("when the VMs are off, run ev standby-start on {site}")]))
+    Ok(Done::noting(vec![format!(
+        "when the VMs are off, run ev standby-start on {site}. Keep this site on until they run there, because that fetches their last changes"
+    )]))
 }
 
-/// A current copy can be minutes old. No guest shuts down for a site that has failed since.
-async fn check_ready(site: &str, vms: &[&Vm]) -> Result<(), ApiError> {
+async fn next_report(site: &str, timeout: Duration) -> Option<Arc<Report>> {
     let last = serve::heard(site);
     let next = async {
         loop {
@@ -77,7 +81,26 @@ async fn check_ready(site: &str, vms: &[&Vm]) -> Result<(), ApiError> {
             }
         }
     };
-    let Ok(report) = tokio::time::timeout(REPORT_TIMEOUT, next).await else {
+    tokio::time::timeout(timeout, next).await.ok()
+}
+
+/// This pool can't ask a site from which it does not pull. But that site's reports show whether it lives.
+async fn check_standbys_are_off(state: &PoolState, vms: &[&Vm]) -> Result<(), ApiError> {
+    let unasked = || vms.iter().filter(|vm| !state.owns(vm.id) && state.source_of(vm.id).is_none());
+    for site in state.sites.standbys.keys().filter(|_| unasked().next().is_some()) {
+        let Some(report) = next_report(site, STANDBY_SIGN_TIMEOUT).await else { continue };
+        if let Some(vm) = unasked().find(|vm| report.vms.get(&vm.id).is_some_and(|held| held.is_on)) {
+            let hint =
+                "shut it down there. To bring its changes back, run ev standby-token there and ev standby-add here";
+            return refuse(ErrorCode::Refused, format!("{site} answers, and {} is on there", vm.name), hint);
+        }
+    }
+    Ok(())
+}
+
+/// A current copy can be minutes old. No guest shuts down for a site that has failed since.
+async fn check_ready(site: &str, vms: &[&Vm]) -> Result<(), ApiError> {
+    let Some(report) = next_report(site, REPORT_TIMEOUT).await else {
         return refuse(
             ErrorCode::Refused,
             format!("{site} is silent, so no VM was shut down"),
@@ -134,6 +157,9 @@ pub async fn start(call: &Call, how: SiteStart) -> Result<Done, ApiError> {
     if vms.iter().any(|vm| !state.owns(vm.id)) {
         vms.retain(|vm| !state.owns(vm.id) || vm.desired.is_off());
     }
+    if how.other_site_is_off {
+        check_standbys_are_off(&state, &vms).await?;
+    }
     let (mut catalogs, mut changes) = (BTreeMap::<&str, Option<Catalog>>::new(), Vec::new());
     for vm in &vms {
         let source = state.source_of(vm.id);
@@ -146,7 +172,7 @@ pub async fn start(call: &Call, how: SiteStart) -> Result<Done, ApiError> {
             } else {
                 Some(asked.await.map_err(|error| {
                     failed(error.message)
-                        .hint("if you are sure that it runs none of these VMs, add --other-site-is-off")
+                        .hint("only that site has the last changes, so start it if you can. If it is lost, add --other-site-is-off")
                 })?)
             };
             catalogs.insert(site, found.map(|(_, catalog)| catalog));
