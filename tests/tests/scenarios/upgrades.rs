@@ -198,7 +198,7 @@ fn a_changed_repository_and_a_package_that_is_two_releases_ahead_are_refused() {
 }
 
 /// What the pool has stored, as the `ev` of the release lists it.
-fn stored(host: &Machine) -> Vec<Value> {
+fn stored(host: &Machine, more: &[(&str, &[&str])]) -> Vec<Value> {
     let lists: [(&str, &[&str]); 6] = [
         ("user-list", &["name", "roles"]),
         ("token-list", &["id", "name", "role"]),
@@ -208,7 +208,7 @@ fn stored(host: &Machine) -> Vec<Value> {
         ("vm-list", &["uuid", "name", "level", "hosts", "active", "labels"]),
     ];
     let mut all = Vec::new();
-    for (command, fields) in lists {
+    for (command, fields) in lists.iter().chain(more) {
         let list = json(host, &format!("/srv/old-ev {command}")).unwrap();
         assert!(fields.iter().all(|field| list[0].get(field).is_some()), "{command}: {list}");
         all.extend(list.as_array().unwrap().iter().flat_map(|item| fields.iter().map(|field| item[field].clone())));
@@ -232,11 +232,9 @@ fn let_an_hour_pass(hosts: &[Machine; 2]) {
     }
 }
 
-#[test]
-fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
-    let lab = TestLab::bare(3);
-    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("68627d6", package));
-    for host in &hosts {
+/// Gives a pool all that [`stored`] lists. Returns a program's token too.
+fn fill(lab: &TestLab, hosts: &[Machine; 2]) -> (Guests, Value) {
+    for host in hosts {
         host.ok("mkdir /srv/fast; cp /usr/bin/ev /srv/old-ev");
     }
     hosts[0].ok("ev storage-add fast --path /srv/fast");
@@ -244,9 +242,27 @@ fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
     let token = json(&hosts[0], "ev token-create --name monitoring --role viewer").unwrap()["token"].clone();
     let invitation = json(&hosts[0], "ev user-add anna --role administrator").unwrap()["invitation"].clone();
     hosts[0].ok(&format!("echo {PASSWORD} | HOME=/anna EV_TOKEN={invitation} ev login --invitation"));
-    let guests = Guests::start(&lab, &hosts[0], &[0, 1, 2, 3], &["--storage", "fast", "--label", "shop"]);
+    let guests = Guests::start(lab, &hosts[0], &[0, 1, 2, 3], &["--storage", "fast", "--label", "shop"]);
     hosts[0].ok("ev vm-snapshot level2 --name before --wait");
-    let before = stored(&hosts[0]);
+    (guests, token)
+}
+
+fn use_old_ev(lab: &TestLab, host: &Machine, token: &Value) {
+    let address = lab.plan().node("h2").unwrap().address(Network::Management).unwrap();
+    host.ok(&format!("EV_TOKEN={token} /srv/old-ev --pool {address} vm-show level3"));
+    host.ok(&format!("echo {PASSWORD} | HOME=/anna /srv/old-ev login --user anna"));
+    for command in ["pool-show", "host-list", "job-list", "event-list", "alert-list", "audit-verify", "vm-move level1"]
+    {
+        host.ok(&format!("/srv/old-ev {command}"));
+    }
+}
+
+#[test]
+fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
+    let lab = TestLab::bare(3);
+    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("68627d6", package));
+    let (guests, token) = fill(&lab, &hosts);
+    let before = stored(&hosts[0], &[]);
 
     for (machine, package) in [(&hosts[1], "evenkeel"), (&hosts[0], "evenkeel"), (&third, "evenkeel-quorum")] {
         machine.install_from_repository(package);
@@ -266,14 +282,57 @@ fn a_pool_of_commit_68627d6_is_upgraded_with_all_that_it_has_stored() {
     assert_eq!((job.state, reboots), (JobState::Done, 0), "{job:?}");
     wait_for_pool(&hosts[0], "only new code", runs_only_new_code);
 
-    assert_eq!(stored(&hosts[0]), before);
-    let address = lab.plan().node("h2").unwrap().address(Network::Management).unwrap();
-    hosts[0].ok(&format!("EV_TOKEN={token} /srv/old-ev --pool {address} vm-show level3"));
-    hosts[0].ok(&format!("echo {PASSWORD} | HOME=/anna /srv/old-ev login --user anna"));
-    for command in ["pool-show", "host-list", "job-list", "event-list", "alert-list", "audit-verify", "vm-move level1"]
-    {
-        hosts[0].ok(&format!("/srv/old-ev {command}"));
+    assert_eq!(stored(&hosts[0], &[]), before);
+    use_old_ev(&lab, &hosts[0], &token);
+    guests.have_missed_nothing(&lab);
+}
+
+#[test]
+fn a_pool_of_release_0_2_keeps_its_guests_users_schedules_and_backups_in_an_upgrade() {
+    let lab = TestLab::bare(3);
+    let (mut hosts, third) = install_pool(&lab, |machine, package| machine.install_released("cae0c16", package));
+    let (guests, token) = fill(&lab, &hosts);
+    // These machines have no udev.
+    for host in &hosts {
+        host.ok("mknod -m 666 /dev/fuse c 10 229");
     }
+    let server = format!("{}:8000", lab.plan().node("h3").unwrap().address(Network::Management).unwrap());
+    let rclone = ev_tests::programs().with_file_name("backup-servers/usr/bin/rclone");
+    third.ok(&format!("systemd-run {} serve restic /srv/backups --addr {server}", rclone.display()));
+    eventually("the server", LIMIT, || third.run(&format!("ss -ltn | grep {server}")));
+    for command in [
+        &format!("ev backup-target-add nas rest:http://{server}/ >/srv/key"),
+        "ev backup-key-confirm nas --key-file /srv/key",
+        "head -c 8M /dev/urandom >/srv/data.raw && ev vm-import data /srv/data.raw --memory 64",
+        "ev vm-backup data --wait && ev vm-backup level3 --wait",
+        // Neither is due during the test.
+        "ev schedule-add nightly backup --label shop --to nas --at $(date -ud '12 hours' +%R) --time-zone UTC",
+        "ev schedule-add daily snapshot --vm level1 --keep-daily 3 --at $(date -ud '12 hours' +%R) --time-zone UTC",
+    ] {
+        hosts[0].run(command).unwrap();
+    }
+    let more: [(&str, &[&str]); 3] = [
+        ("schedule-list", &["name", "what", "when", "keeps", "next"]),
+        ("backup-target-list", &["name", "location", "is_key_stored"]),
+        ("backup-list", &["id", "vm", "vm_uuid", "taken", "target"]),
+    ];
+    let before = stored(&hosts[0], &more);
+
+    hosts.iter().for_each(Machine::add_repository);
+    begin(&hosts[0]);
+    let (job, reboots) = end(&lab, &mut hosts);
+    assert_eq!((job.state, reboots), (JobState::Done, 0), "{job:?}");
+    third.install_from_repository("evenkeel-quorum");
+    wait_for_pool(&hosts[0], "only new code", runs_only_new_code);
+    let_an_hour_pass(&hosts);
+
+    assert_eq!(stored(&hosts[0], &more), before);
+    let id = &json(&hosts[0], "/srv/old-ev backup-list data").unwrap()[0]["id"];
+    hosts[0].run(&format!("/srv/old-ev backup-restore {id} --name again --host h1 --wait")).unwrap();
+    let restored = &json(&hosts[0], "ev vm-show again").unwrap()["uuid"];
+    hosts[0].ok(&format!("cmp /srv/data.raw /var/lib/evenkeel/vms/{restored}/disk-0.raw"));
+    hosts[0].run("/srv/old-ev vm-backup level3 --wait && /srv/old-ev backup-verify nas --wait").unwrap();
+    use_old_ev(&lab, &hosts[0], &token);
     guests.have_missed_nothing(&lab);
 }
 
