@@ -72,6 +72,24 @@ fn a_hand_over_needs_a_ready_site_and_a_comparison_mends_each_rotten_block() {
 }
 
 #[test]
+fn a_site_does_not_take_a_vm_back_from_a_dead_site_while_a_third_one_runs_it() {
+    let lab = TestLab::up(3, 0);
+    let sites = copied(&lab);
+    sites.ok("h2", "pool-create annex");
+    let token = sites.token_file("annex");
+    fs::write(&token, sites.ok("h1", "standby-token annex --all")).unwrap();
+    sites.ok("h2", &format!("standby-add office {} --secret-file {}", sites.address("h1"), token.display()));
+    sites.first_round("h2");
+    sites.ok("h1", "standby-hand-over shop --to depot --yes --wait");
+    assert_starts_whole(sites, "");
+    sites.add("h1", "--every 5s");
+    sites.wait_for("h1", "snapshot-list shop", "copy-", true);
+    lab.kill("h3").unwrap();
+    sites.ok("h2", "standby-start shop --other-site-is-off --yes --wait");
+    sites.refused("h1", "standby-start shop --other-site-is-off --yes", "annex answers");
+}
+
+#[test]
 fn rounds_continue_on_a_blank_drive_although_the_last_one_was_committed_and_never_placed() {
     let lab = TestLab::up(3, 0);
     let sites = copied(&lab);

@@ -86,8 +86,15 @@ async fn next_report(site: &str, timeout: Duration) -> Option<Arc<Report>> {
 
 /// This pool can't ask a site from which it does not pull. But that site's reports show whether it lives.
 async fn check_standbys_are_off(state: &PoolState, vms: &[&Vm]) -> Result<(), ApiError> {
-    let unasked = || vms.iter().filter(|vm| !state.owns(vm.id) && state.source_of(vm.id).is_none());
-    for site in state.sites.standbys.keys().filter(|_| unasked().next().is_some()) {
+    for (site, standby) in &state.sites.standbys {
+        // A site that has not used its token yet is usually the source, before a failback.
+        let is_asked = |vm: &Vm| {
+            state.source_of(vm.id).is_some_and(|(_, source)| standby.pool.is_none_or(|pool| pool == source.pool))
+        };
+        let unasked = || vms.iter().filter(|vm| !state.owns(vm.id) && !is_asked(vm));
+        if unasked().next().is_none() {
+            continue;
+        }
         let Some(report) = next_report(site, STANDBY_SIGN_TIMEOUT).await else { continue };
         if let Some(vm) = unasked().find(|vm| report.vms.get(&vm.id).is_some_and(|held| held.is_on)) {
             let hint =
@@ -171,8 +178,10 @@ pub async fn start(call: &Call, how: SiteStart) -> Result<Done, ApiError> {
                 tokio::time::timeout(SIGN_TIMEOUT, asked).await.ok().and_then(Result::ok)
             } else {
                 Some(asked.await.map_err(|error| {
-                    failed(error.message)
-                        .hint("only that site has the last changes, so start it if you can. If it is lost, add --other-site-is-off")
+                    failed(error.message).hint(
+                        "only that site has the last changes, so start it if you can. \
+                         If you are sure that it runs none of these VMs, add --other-site-is-off",
+                    )
                 })?)
             };
             catalogs.insert(site, found.map(|(_, catalog)| catalog));
