@@ -217,3 +217,26 @@ fn a_file_that_is_deleted_or_replaced_while_it_is_open_is_an_alert_whose_advice_
         assert!(fs::read(replica(&lab, "h1", &pool.vm("h1", &saved))).unwrap() == data);
     }
 }
+
+#[test]
+fn the_advice_for_a_deleted_file_of_a_mirrored_disk_brings_both_replicas_back() {
+    let lab = TestLab::up(2, 1);
+    let (pool, file, data) = (Pool::create(&lab), lab.further("h1", "db.raw"), vec![7; 8 << 20]);
+    fs::write(&file, &data).unwrap();
+    pool.ok("h1", &["vm-import", "db", file.to_str().unwrap(), "--memory", "64", "--host", "h1"]);
+    pool.ok("h1", &["vm-protect", "db", "--level", "2", "--wait"]);
+    pool.ok("h1", &["vm-start", "db", "--wait"]);
+    let replicas = ["h1", "h2"].map(|host| replica(&lab, host, &pool.vm("h1", "db")));
+    fs::remove_file(&replicas[0]).unwrap();
+    eventually("the alert", Duration::from_secs(30), || {
+        let alerts = pool.ok("h1", &["alert-list", "--output", "json"]);
+        alerts.contains("move the VM there, and restart this host").then_some(()).ok_or(alerts)
+    });
+    pool.ok("h1", &["vm-move", "db"]);
+    lab.kill("h1").unwrap();
+    lab.start("h1").unwrap();
+    eventually("two whole replicas", LIMIT, || {
+        let whole = replicas.each_ref().map(|replica| fs::read(replica).is_ok_and(|read| read == data));
+        if whole == [true; 2] { Ok(()) } else { Err(format!("{whole:?}")) }
+    });
+}

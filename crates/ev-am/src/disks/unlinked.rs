@@ -39,8 +39,9 @@ impl Disks {
         let open = self.slots.iter().filter_map(|slot| slot.disk().and(slot.opened.as_ref()));
         open.filter(|file| file.is_unlinked).map(|file| {
             format!(
-                "{} was deleted or replaced. The VM still uses the old file, which is lost when this host restarts. If no other host \
-                 has the disk: shut the VM down, take a snapshot (ev vm-snapshot), and make a new VM from it (ev snapshot-clone)",
+                "{} was deleted or replaced. The VM still uses the old file, which is lost when this host or its ev-am restarts. If \
+                 another host has a good replica: move the VM there, and restart this host. If not: shut the VM down, take a snapshot \
+                 (ev vm-snapshot), and make a new VM from it (ev snapshot-clone)",
                 file.path.display()
             )
         })
