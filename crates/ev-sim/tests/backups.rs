@@ -29,3 +29,8 @@ fn the_same_holds_in_100_000_schedules() {
 fn a_copy_that_is_sealed_after_the_listing_is_not_deleted_as_remains() {
     assert_eq!(run(1_798_572_639_066_282).remains, 0);
 }
+
+#[test]
+fn a_copy_that_is_sealed_after_the_first_listing_is_good_after_the_next_one() {
+    assert!(run(1_798_939_852_006_027).made > 0);
+}

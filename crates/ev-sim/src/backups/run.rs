@@ -72,6 +72,16 @@ impl World {
         }
         panic!("jobs do not end: {:?}", self.state.open_jobs().collect::<Vec<_>>());
     }
+
+    /// A task of an earlier pool master can seal its backup just after a listing. The next listing must then correct the list.
+    fn list_quiet_target(&mut self) {
+        let mut is_quiet = false;
+        while !is_quiet {
+            is_quiet = !self.has_running_task();
+            self.begin(BackupWork::Verify { percent: 0 });
+            self.settle();
+        }
+    }
 }
 
 /// Runs the schedule of a seed.
@@ -106,8 +116,7 @@ pub fn run(seed: u64) -> Summary {
         world.settle();
     }
     assert!(world.run_guest(), "the VM does not start");
-    world.begin(BackupWork::Verify { percent: 0 });
-    world.settle();
+    world.list_quiet_target();
     world.check_list();
     let orders = world.sum.orders;
     for _ in 0..IDLE_HOURS {

@@ -40,6 +40,10 @@ impl World {
         self.now_ms + self.rng.within(if self.target.is_slow { 4..16 } else { 0..2 }) * TICK_MS
     }
 
+    pub fn has_running_task(&self) -> bool {
+        self.hosts.values().flat_map(|host| host.tasks.values()).any(|work| work.end.is_none())
+    }
+
     pub fn run_tasks(&mut self) {
         for host in self.online() {
             let is_due = |work: &Work| work.end.is_none() && work.due_ms <= self.now_ms;
