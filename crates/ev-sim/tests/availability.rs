@@ -60,7 +60,7 @@ fn no_order_of_events_lets_the_last_host_run_without_a_lease_while_the_other_rep
 #[test]
 fn what_is_forecast_comes_true() {
     let mut sum = Forecasts::default();
-    let schedules = schedules(1_000);
+    let schedules = schedules(3_000);
     for_each_seed(schedules, |seed| sum.add(forecast(seed)));
     if all_are_run() {
         assert!(
