@@ -61,7 +61,8 @@ async function longestTaskMs() {
   const { traceEvents } = JSON.parse(String(await browser.stopTracing()));
   const thread = ({ pid, tid }) => `${pid} ${tid}`;
   const main = new Set(traceEvents.filter((one) => one.name === "thread_name" && one.args.name === "CrRendererMain").map(thread));
-  const tasks = traceEvents.filter((one) => one.name === "RunTask" && main.has(thread(one)));
+  // Only a task of the phase X has a duration. The trace can end during another one.
+  const tasks = traceEvents.filter((one) => one.name === "RunTask" && one.ph === "X" && main.has(thread(one)));
   assert(tasks.length > 0, "the browser has recorded no tasks");
   // The time on a processor: other programs on this machine must not count.
   return tasks.reduce((longest, { dur, tdur }) => Math.max(longest, tdur ?? dur), 0) / 1_000;
