@@ -46,14 +46,25 @@ fn a_drill_boots_the_copies_of_both_hosts_while_rounds_continue_and_finds_a_dama
     sites.ok("h1", "standby-remove depot");
     for name in [VM, "till"] {
         let vm = sites.pool.vm("h1", name);
-        for state in sites.pool.json::<Vec<SnapshotView>>("h1", &["snapshot-list", name]) {
-            let folder = sites.folder(&vm.hosts[0]).with_file_name(vm.uuid.to_string());
-            let disk = folder.join(format!("snapshots/{}/disk-0.raw", state.uuid));
-            File::options().write(true).open(disk).unwrap().set_len(512).unwrap();
+        let folder = sites.folder(&vm.hosts[0]).with_file_name(vm.uuid.to_string());
+        // The state of the last round can be listed before it has its files.
+        let resize = |bytes: u64| {
+            eventually("the files of all states", LIMIT, || {
+                sites.pool.json::<Vec<SnapshotView>>("h1", &["snapshot-list", name]).iter().try_for_each(|state| {
+                    let disk = folder.join(format!("snapshots/{}/disk-0.raw", state.uuid));
+                    File::options().write(true).open(disk)?.set_len(bytes)
+                })
+            });
+        };
+        // The host checks these sizes every ten seconds. Only just after a check is the drill the first to find damage.
+        for (bytes, is_lost) in [(512, true), (256 << 20, false)] {
+            resize(bytes);
+            sites.wait_for("h1", &format!("drill {name} --plan"), "no complete copy", is_lost);
         }
+        resize(512);
+        sites.pool.ev("h1", &["drill", name, "--yes"]).expect_err("the drill fails");
+        let report: DrillReport = sites.pool.json("h1", &["drill-show"]);
+        assert!(report.vms.iter().map(|vm| (vm.restore, vm.boot)).eq([(Broken, Skipped)]), "{report:?}");
     }
-    sites.pool.ev("h1", &["drill", "--yes"]).expect_err("the drill fails");
-    let report: DrillReport = sites.pool.json("h1", &["drill-show"]);
-    assert!(report.vms.iter().map(|vm| (vm.restore, vm.boot)).eq([(Broken, Skipped); 2]), "{report:?}");
     sites.wait_for("h1", "alert-list --output json", "drill-failed", true);
 }
