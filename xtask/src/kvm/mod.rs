@@ -21,7 +21,7 @@ use self::job::Job;
 use self::machine::Machine;
 use crate::junit::{self, Case};
 use crate::needs::{self, Need, Test};
-use crate::programs::PROGRAMS;
+use crate::programs::{Build, PROGRAMS};
 use crate::run::{target, workspace};
 use crate::steps::{heading, readable};
 use crate::{setup, speed};
@@ -169,7 +169,8 @@ pub fn each(tests: &[Test], mut take: impl FnMut(&Test, Case) -> Result<()>) -> 
     if tests.is_empty() {
         return Ok(());
     }
-    let runner = Runner::new(&target().join("debug"))?;
+    // A build of the tests lacks each program whose package has only unit tests.
+    let runner = Runner::new(&Build::Shared.programs(&[])?)?;
     let job =
         |test: &Test| runner.job(&test.name, &test.program, &test.folder, &["--exact", &test.name, "--nocapture"]);
     let jobs = tests.iter().map(job).collect::<Result<Vec<_>>>()?;
