@@ -45,14 +45,14 @@ fn what_was_acknowledged_is_never_lost_and_both_replicas_meet_again() {
 #[test]
 fn a_repair_of_rotten_storage_never_replaces_what_the_guest_wrote_later() {
     let mut total = Summary::default();
-    let schedules = schedules(5_000);
+    let schedules = schedules(32_000);
     for_each_seed(schedules, |seed| total.add(run_on_rotten_storage(seed)));
     eprintln!("{total:?}");
     if all_are_run() {
         let Summary { rotten, compared, repaired, failed_disks, .. } = total;
         assert!(rotten > 10 * schedules, "only {rotten} sectors rot");
         assert!(compared > 0, "no comparison gets to its end");
-        assert!(repaired > schedules / 5, "only {repaired} comparisons repair something");
+        assert!(repaired > schedules / 4, "only {repaired} comparisons repair something");
         assert!(failed_disks > schedules / 20, "only {failed_disks} disks fail");
     }
 }
@@ -88,14 +88,14 @@ fn the_guest_never_waits_long_for_storage_that_hangs_on_one_host() {
 #[test]
 fn a_complete_snapshot_is_one_moment_with_every_acknowledged_write_and_the_same_on_both_hosts() {
     let mut total = Summary::default();
-    let schedules = schedules(2_400);
+    let schedules = schedules(8_000);
     for_each_seed(schedules, |seed| total.add(run_with_snapshots(seed)));
     eprintln!("{total:?}");
     if all_are_run() {
         let Summary { snapshots, equal_snapshots, confirmed, .. } = total;
         assert!(snapshots > schedules, "only {snapshots} copies are completed");
         assert!(equal_snapshots > schedules / 2, "only {equal_snapshots} snapshots are completed on both hosts");
-        assert!(confirmed > schedules / 6, "only {confirmed} epochs are confirmed");
+        assert!(confirmed > schedules / 5, "only {confirmed} epochs are confirmed");
     }
 }
 
