@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::junit::{self, Case};
 use crate::kvm;
 use crate::needs::{self, NotRun, Test};
-use crate::run::{by_lines, cargo, show, workspace};
+use crate::run::{by_lines, cargo, show, target, workspace};
 
 /// An exit code of cargo-nextest.
 const A_TEST_HAS_FAILED: i32 = 100;
@@ -52,13 +52,14 @@ impl Run {
         Self::of(profile, &tests.iter().flat_map(filter).collect::<Vec<_>>(), slowness)
     }
 
-    /// Runs the tests, and gives each one to `take` as soon as it has ended. A failed test is no error.
+    /// Runs the tests, and gives each one to `take` as soon as it has ended. A failed test is no error, and `target/failures` gets its output.
     pub fn each(mut self, mut take: impl FnMut(Case) -> Result<()>) -> Result<()> {
         // Without `-plus`, the results of a program would come only after its last test.
         self.command.env("NEXTEST_EXPERIMENTAL_LIBTEST_JSON", "1").env("NEXTEST_MESSAGE_FORMAT", "libtest-json-plus");
         self.command.env("NEXTEST_RETRIES", "0");
+        let failures = target().join("failures");
         self.by(|command| {
-            let status = by_lines(command, |line| ended(line)?.map_or(Ok(()), &mut take))?;
+            let status = by_lines(command, |line| ended(line, &failures)?.map_or(Ok(()), &mut take))?;
             ensure!(matches!(status.code(), Some(0 | A_TEST_HAS_FAILED)), "cargo nextest has failed ({status})");
             Ok(())
         })
@@ -82,9 +83,16 @@ impl Run {
     }
 }
 
-/// The test whose end a line of cargo-nextest reports, with the name of [`Test::full_name`].
-fn ended(line: &str) -> Result<Option<Case>> {
+/// The test whose end a line of cargo-nextest reports, with the name of [`Test::full_name`]. If it has failed, its output is
+/// saved in the folder `failures`.
+fn ended(line: &str, failures: &Path) -> Result<Option<Case>> {
     let said: Value = serde_json::from_str(line).with_context(|| format!("reading {line:?}"))?;
+    if let (Some(name), Some(output)) = (said["name"].as_str(), said["stdout"].as_str()) {
+        let file = failures.join(name.replace(|letter: char| !letter.is_alphanumeric() && letter != '_', "-") + ".log");
+        let written = fs::create_dir_all(failures).and_then(|()| fs::write(&file, output));
+        // The result must be kept also without the output.
+        written.unwrap_or_else(|error| eprintln!("    writing {}: {error}", file.display()));
+    }
     let case = |(name, took_s): (&str, f64)| Case {
         name: name.replace('$', " "),
         took: Duration::from_secs_f64(took_s),
@@ -122,7 +130,17 @@ fn selecting(arguments: &[String]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::selecting;
+    use super::*;
+
+    #[test]
+    fn the_output_of_a_failed_test_is_saved_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let line =
+            r#"{"type":"test","event":"failed","name":"evd::daemons$a::b","exec_time":1.5,"stdout":"it broke\n"}"#;
+        let case = ended(line, folder.path()).unwrap().unwrap();
+        assert_eq!((case.name.as_str(), case.has_passed), ("evd::daemons a::b", false));
+        assert_eq!(fs::read_to_string(folder.path().join("evd--daemons-a--b.log")).unwrap(), "it broke\n");
+    }
 
     #[test]
     fn options_that_only_say_how_to_run_tests_do_not_reach_the_listing() {
