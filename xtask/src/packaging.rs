@@ -23,22 +23,12 @@ pub fn build(build: Build, repository: &Repository) -> Result<PathBuf> {
     console::require()?;
     setup::install_missing(&["debhelper", "make", "apt-utils", "gnupg", "skopeo", "umoci"])?;
     repository.ensure_key()?;
-    let programs = build.programs(&[])?.canonicalize()?;
-    // The compiler for arm64 and the libraries of the containers are those of Debian 12.
-    let is_debian_12 = fs::read_to_string("/etc/os-release")?.lines().any(|line| line == "VERSION_CODENAME=bookworm");
-    let for_arm64 = is_debian_12.then(|| anyhow::Ok(arm64::build_quorum_server()?.canonicalize()?)).transpose()?;
-    if folder().exists() {
-        fs::remove_dir_all(folder())?;
-    }
-    step("packing", 60, || {
-        pack(build, "amd64", &programs, &programs.join("ev"))?;
-        for_arm64.iter().try_for_each(|built| pack(build, "arm64", built, &programs.join("ev")))
-    })?;
+    make_debs(build, &folder(), reproducible::unix_s()?)?;
     let packages: Vec<PathBuf> = fs::read_dir(folder())?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
     if quiet(Command::new("lintian").arg("--version")).is_ok() {
         show(Command::new("lintian").args(["--fail-on", "none"]).args(&packages))?;
     }
-    let containers = if is_debian_12 {
+    let containers = if is_debian_12()? {
         step("making the container archives", 30, make_containers)?
     } else {
         eprintln!("The package for arm64 and the containers are left out, because only Debian 12 can build them.");
@@ -58,6 +48,28 @@ pub fn build_with_image(build: Build, repository: &Repository) -> Result<()> {
     let own = OWN_PACKAGES.map(|name| package(name, "amd64"));
     println!("{}", image::make(&own, repository.is_served().then_some(&source))?.display());
     repository.sign_checksums(&folder())
+}
+
+/// Builds the programs, and replaces the folder `into` by one with their packages. All files get this time.
+pub fn make_debs(build: Build, into: &Path, unix_s: u64) -> Result<()> {
+    let programs = build.programs(&[])?.canonicalize()?;
+    let for_arm64 = is_debian_12()?.then(|| anyhow::Ok(arm64::build_quorum_server()?.canonicalize()?)).transpose()?;
+    if into.exists() {
+        fs::remove_dir_all(into)?;
+    }
+    let source = into.join("source");
+    let mut wanted = std::iter::once(("amd64", &programs)).chain(for_arm64.iter().map(|built| ("arm64", built)));
+    step("packing", 60, || {
+        wanted.try_for_each(|(architecture, built)| {
+            prepare(built, &programs.join("ev"), &source, unix_s)?;
+            pack(build, architecture, &source, unix_s)
+        })
+    })
+}
+
+/// The compiler for arm64 and the libraries of the containers are those of Debian 12.
+fn is_debian_12() -> Result<bool> {
+    Ok(fs::read_to_string("/etc/os-release")?.lines().any(|line| line == "VERSION_CODENAME=bookworm"))
 }
 
 /// The list of dependencies, and the manual.
@@ -81,16 +93,14 @@ fn package(name: &str, architecture: &str) -> PathBuf {
     folder().join(format!("{name}_{}_{architecture}.deb", env!("CARGO_PKG_VERSION")))
 }
 
-/// Makes the packages that `packaging/debian/control` has for this architecture. `ev` must run on this machine.
-fn pack(build: Build, architecture: &str, programs: &Path, ev: &Path) -> Result<()> {
-    let source = folder().join("source");
-    prepare(programs, ev, &source)?;
+/// Makes the packages that `packaging/debian/control` has for this architecture, beside `source`, and removes that folder.
+fn pack(build: Build, architecture: &str, source: &Path, unix_s: u64) -> Result<()> {
     let mut make = Command::new("dpkg-architecture");
     make.args(["--host-arch", architecture, "--command", "make", "-f", "debian/rules", "binary"]);
     make.envs((build == Build::Shared).then_some(("DPKG_DEB_COMPRESSOR_TYPE", "none")));
-    make.env("SOURCE_DATE_EPOCH", reproducible::unix_s()?.to_string());
-    quiet(make.current_dir(&source))?;
-    Ok(fs::remove_dir_all(&source)?)
+    make.env("SOURCE_DATE_EPOCH", unix_s.to_string());
+    quiet(make.current_dir(source))?;
+    Ok(fs::remove_dir_all(source)?)
 }
 
 fn make_containers() -> Result<Vec<PathBuf>> {
@@ -101,7 +111,8 @@ fn make_containers() -> Result<Vec<PathBuf>> {
 }
 
 /// Makes the folder that debhelper works in: links to the programs and to this checkout, and files that the programs print.
-fn prepare(programs: &Path, ev: &Path, source: &Path) -> Result<()> {
+/// `ev` must run on this machine.
+fn prepare(programs: &Path, ev: &Path, source: &Path, unix_s: u64) -> Result<()> {
     let (manual, completion) = (source.join("made/man"), source.join("made/completion"));
     fs::create_dir_all(&manual)?;
     fs::create_dir_all(&completion)?;
@@ -119,7 +130,7 @@ fn prepare(programs: &Path, ev: &Path, source: &Path) -> Result<()> {
     for (shell, name) in [("bash", "ev"), ("zsh", "_ev"), ("fish", "ev.fish")] {
         fs::write(completion.join(name), quiet(Command::new(ev).args(["completion", shell]))?)?;
     }
-    let (version, time) = (env!("CARGO_PKG_VERSION"), format!("--date=@{}", reproducible::unix_s()?));
+    let (version, time) = (env!("CARGO_PKG_VERSION"), format!("--date=@{unix_s}"));
     let date = quiet(Command::new("date").args(["--rfc-email", "--utc", &time]))?;
     let text =
         format!("evenkeel ({version}) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- {MAINTAINER}  {date}");

@@ -5,9 +5,10 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::packaging;
+use crate::programs::Build;
 use crate::run::{cargo, quiet, show, target, workspace};
 
 /// Each file of a package gets this time: `SOURCE_DATE_EPOCH`, or that of the commit.
@@ -35,18 +36,23 @@ pub fn cargo_without_paths() -> Command {
     cargo
 }
 
-/// Builds a copy of the checkout from nothing, and compares its Debian packages with those in `target/packages`.
-pub fn check() -> Result<()> {
-    let copy = tempfile::Builder::new().prefix("evenkeel-second-build-").tempdir()?;
+/// Builds the Debian packages of this checkout, and those of a copy from nothing. A build that fails is an error.
+pub fn are_two_builds_equal() -> Result<bool> {
+    let work = tempfile::Builder::new().prefix("evenkeel-second-build-").tempdir()?;
+    let (own, copy, unix_s) = (work.path().join("packages"), work.path().join("checkout"), unix_s()?);
+    fs::create_dir_all(copy.join("target/arm64"))?;
     let script = r#"git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -xmC "$0""#;
-    quiet(Command::new("sh").args(["-ec", script]).arg(copy.path()).current_dir(workspace()))?;
-    fs::create_dir_all(copy.path().join("target/arm64"))?;
-    symlink(target().join("arm64/compiler"), copy.path().join("target/arm64/compiler"))?;
+    quiet(Command::new("sh").args(["-ec", script]).arg(&copy).current_dir(workspace()))?;
+    // Those in `target/packages` can be of an earlier commit, which has another time and another manual.
+    packaging::make_debs(Build::Release, &own, unix_s)?;
+    symlink(target().join("arm64/compiler"), copy.join("target/arm64/compiler"))?;
     let mut build = cargo();
-    build.args(["xtask", "package"]).env("SOURCE_DATE_EPOCH", unix_s()?.to_string()).env_remove("CARGO_TARGET_DIR");
+    build.args(["xtask", "package"]).env("SOURCE_DATE_EPOCH", unix_s.to_string()).env_remove("CARGO_TARGET_DIR");
     show(build.current_dir(&copy))?;
     let sums = |folder: PathBuf| quiet(Command::new("sh").args(["-c", "sha256sum *.deb"]).current_dir(folder));
-    let (first, second) = (sums(packaging::folder())?, sums(copy.path().join("target/packages"))?);
-    ensure!(first == second, "the packages differ from those in {}:\n{first}\n{second}", copy.keep().display());
-    Ok(())
+    let (first, second) = (sums(own)?, sums(copy.join("target/packages"))?);
+    if first != second {
+        eprintln!("The packages in {} differ:\n{first}\n{second}", work.keep().display());
+    }
+    Ok(first == second)
 }

@@ -14,12 +14,11 @@ pub fn run(minutes: u64, seed: u64) -> Result<()> {
     setup::run()?;
     guests::make_small()?;
     Build::Shared.programs(&["ev-soak"])?;
-    built(minutes, seed)
+    built(minutes, seed, speed::slowness()?)
 }
 
 /// The same, when all is built.
-pub fn built(minutes: u64, seed: u64) -> Result<()> {
-    let slowness = speed::slowness()?;
+pub fn built(minutes: u64, seed: u64, slowness: f64) -> Result<()> {
     let mut soak = Command::new(Build::Shared.folder().join("ev-soak"));
     soak.args([minutes, seed].map(|number| number.to_string())).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
     step("mixing random operations with faults", minutes * 60 + 60, || show(&mut soak))

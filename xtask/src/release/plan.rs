@@ -11,7 +11,9 @@ use super::results::Key;
 use crate::advisories::Registry;
 use crate::needs::{self, Need, Test};
 use crate::run::workspace;
-use crate::{ci, console, dependencies, faults, fuzz, reproducible, soak, tidy, tiers};
+use crate::{ci, console, dependencies, faults, fuzz, tidy, tiers};
+
+pub const SOAK_MINUTES: u64 = 15;
 
 /// The code that makes what the long tests install.
 const PACKING: [&str; 6] = [
@@ -47,6 +49,8 @@ pub enum Work {
     Check(fn() -> Result<()>),
     Advisories(Registry),
     Test(Test),
+    Soak,
+    SecondBuild,
     Fault,
     Fuzz(String),
 }
@@ -74,8 +78,9 @@ pub fn all(inputs: &Inputs) -> Result<Vec<Item>> {
     check("licences", "deny.toml", Work::Check(dependencies::check));
     check("advisories for crates", "deny.toml", Work::Advisories(Registry::Crates));
     check("advisories for npm packages", "console/package", Work::Advisories(Registry::Npm));
-    add(Tier::Soak, "soak for 15 minutes", ("tests", &["tests/src/bin/ev-soak/"]), Work::Check(|| soak::built(15, 1)));
-    add(Tier::Long, "a second build gives the same packages", ("", &PACKING), Work::Check(reproducible::check));
+    let of_soak = ["tests/src/bin/ev-soak/", "xtask/src/soak.rs"];
+    add(Tier::Soak, &format!("soak for {SOAK_MINUTES} minutes"), ("tests", &of_soak), Work::Soak);
+    add(Tier::Long, "a second build gives the same packages", ("", &PACKING), Work::SecondBuild);
     for name in fuzz::targets()? {
         add(Tier::Fuzz, &format!("fuzz {name}"), ("", &["fuzz/src/", "fuzz/fuzz_targets/"]), Work::Fuzz(name));
     }

@@ -6,14 +6,14 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use super::checkout::Checkout;
-use super::plan::{Item, Tier, Work};
+use super::plan::{Item, SOAK_MINUTES, Tier, Work};
 use super::results::{Entry, Results, Verdict};
 use crate::advisories::{self, Answer};
 use crate::needs::{self, Need, Test};
 use crate::nextest::Run;
 use crate::run::{together, with_lowest_priority};
 use crate::steps::heading;
-use crate::{ci, faults, fuzz, kvm, speed, tiers};
+use crate::{ci, faults, fuzz, kvm, reproducible, soak, speed, tiers};
 
 const FUZZ_MINUTES: u64 = 10;
 
@@ -61,6 +61,14 @@ impl Runner<'_> {
         let (name, begun) = (&item.key.name, Instant::now());
         match item.work {
             Work::Check(check) => self.keep_outcome(name, check),
+            Work::Soak => {
+                let slowness = speed::slowness()?;
+                self.keep_outcome(name, || soak::built(SOAK_MINUTES, 1, slowness))
+            }
+            Work::SecondBuild => {
+                heading(name);
+                self.keep(name, Verdict::of(reproducible::are_two_builds_equal()?), begun.elapsed(), Value::Null)
+            }
             Work::Advisories(registry) => {
                 heading(name);
                 let (verdict, note) = match advisories::ask(registry)? {
