@@ -19,8 +19,6 @@ const MAINTAINER: &str = "The Evenkeel authors <evenkeel@localhost>";
 /// Sets up, builds everything that is in the packages, and packs it into `target/packages`. Returns the repository's folder.
 pub fn build(build: Build, repository: &Repository) -> Result<PathBuf> {
     setup::require_root()?;
-    // Without Node, other commands leave the console out. Packages must have it.
-    console::require()?;
     setup::install_missing(&["debhelper", "make", "apt-utils", "gnupg", "skopeo", "umoci"])?;
     repository.ensure_key()?;
     make_debs(build, &folder(), reproducible::unix_s()?)?;
@@ -50,8 +48,10 @@ pub fn build_with_image(build: Build, repository: &Repository) -> Result<()> {
     repository.sign_checksums(&folder())
 }
 
-/// Builds the programs, and replaces the folder `into` by one with their packages. All files get this time.
+/// Builds the programs, and replaces the folder `into` by one with their packages. Each file gets the time `unix_s`.
 pub fn make_debs(build: Build, into: &Path, unix_s: u64) -> Result<()> {
+    // Without Node, other commands leave the console out. Packages must have it.
+    console::require()?;
     let programs = build.programs(&[])?.canonicalize()?;
     let for_arm64 = is_debian_12()?.then(|| anyhow::Ok(arm64::build_quorum_server()?.canonicalize()?)).transpose()?;
     if into.exists() {
