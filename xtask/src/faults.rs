@@ -23,7 +23,7 @@ pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
         fault.contains(words) && level.is_none_or(|level| at == format!("Level {level}"))
     });
     ensure!(!wanted.is_empty(), "no fault's name contains {words:?}: leave the words out to try all faults");
-    let outcome = step("bringing faults about, one after the other", 7_800, || {
+    let outcome = step("bringing faults about, one after the other", 10_000, || {
         each(wanted.iter().map(String::as_str), |_, row| {
             rows.push(row);
             Ok(())
