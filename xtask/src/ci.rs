@@ -147,18 +147,24 @@ fn long(parts: &Parts) -> Result<()> {
     Need::Node.require("--long")?;
     let slowness = prepare(for_any_test)?;
     parts.run("checking dependencies for known vulnerabilities", 300, advisories::check);
-    let programs = prepare_long()?;
+    let programs = prepare_long(|_| true)?;
     let mut run = Run::filtered("long", &tiers::long(), slowness)?;
     run.command.env("EV_TEST_PROGRAMS", programs);
     parts.run("running the long tests with optimised programs", 4_200, || run.show());
     Ok(())
 }
 
-/// Builds what the long tests install. Returns the folder of the optimised programs.
-pub fn prepare_long() -> Result<PathBuf> {
+/// Builds what the long tests install. `is_due` says whether a test of a module will run. Returns the folder of the optimised programs.
+pub fn prepare_long(is_due: impl Fn(&str) -> bool) -> Result<PathBuf> {
     guests::machine::ensure()?;
-    released::ensure()?;
-    packaging::build_with_image(Build::Release, &Repository::default())?;
+    if is_due("upgrades::") {
+        released::ensure()?;
+    }
+    if is_due("installer::") {
+        packaging::build_with_image(Build::Release, &Repository::default())?;
+    } else {
+        packaging::build(Build::Release, &Repository::default())?;
+    }
     Build::Release.programs(&["ev-lab"])
 }
 

@@ -41,7 +41,7 @@ impl Build {
     pub fn programs(self, runners: &[&str]) -> Result<PathBuf> {
         let (name, usual_s) = match self {
             Self::Shared => ("building the programs", 180),
-            Self::Release => ("building the programs, optimised", 600),
+            Self::Release => ("building the programs, optimised", 1_500),
         };
         console::make_folder()?;
         step(name, usual_s, || {

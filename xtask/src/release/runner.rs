@@ -33,8 +33,9 @@ impl Runner<'_> {
             Tier::Fuzz => self.fuzz()?,
             Tier::Faults => self.faults()?,
             Tier::Long => {
-                let programs = ci::prepare_long()?;
-                self.nextest("long", &self.tests(|_| true), Value::Null, |run| {
+                let tests = self.tests(|_| true);
+                let programs = ci::prepare_long(|module| tests.iter().any(|test| test.name.starts_with(module)))?;
+                self.nextest("long", &tests, Value::Null, |run| {
                     run.command.env("EV_TEST_PROGRAMS", programs);
                 })?;
             }
