@@ -57,6 +57,8 @@ impl PacketSocket {
         };
         // SAFETY: the address is valid during the call, and has this length.
         checked(unsafe { libc::bind(socket.as_raw_fd(), (&raw const address).cast(), length_of(&address)) })?;
+        // Linux also binds to an interface that is down, and leaves an error that would later look like the end of QEMU.
+        sockopt::socket_error(&socket)??;
         Ok(Self(socket))
     }
 

@@ -80,7 +80,7 @@ impl PrivateNetwork {
     /// The other end of one of its TAP devices.
     ///
     /// # Errors
-    /// There is no such device.
+    /// There is no such device, or it is not up yet.
     pub fn connect(&self, name: &str) -> io::Result<PacketSocket> {
         self.inside(|| PacketSocket::open(name))
     }

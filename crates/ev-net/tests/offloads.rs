@@ -1,12 +1,13 @@
 //! The pump of a NIC with offloads. The test writes and reads QEMU's TAP device.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use ev_engines::checkpoint::Epoch;
 use ev_net::{Links, NicPump, NicPumpSpec, OFFLOAD_BYTES, PrivateNetwork, QemuEnd, Tap};
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
 use tokio::time::timeout;
@@ -124,6 +125,26 @@ fn a_long_segment_that_was_held_reaches_guests_without_offloads_in_complete_fram
             }
             assert_eq!([&by_stream, &by_tap], [&data; 2]);
         }
+    });
+}
+
+/// A NIC that is plugged into a running guest has such a device for a moment.
+#[test]
+fn a_tap_device_that_is_not_up_yet_gives_no_connection() {
+    in_namespace(|| async {
+        let network = PrivateNetwork::create().unwrap();
+        let _qemu = network.add_tap("nic-0").unwrap();
+        let opened = OwnedFd::from(network);
+        let switch = |state: &str| {
+            ev_net::on_own_thread(|| {
+                move_into_link_name_space(opened.as_fd(), Some(LinkNameSpaceType::Network))?;
+                Ok(ip(&format!("link set nic-0 {state}")))
+            })
+        };
+        switch("down").unwrap();
+        assert_eq!(connect(Path::new("nic-0")).unwrap_err().kind(), std::io::ErrorKind::NetworkDown);
+        switch("up").unwrap();
+        connect(Path::new("nic-0")).unwrap();
     });
 }
 
