@@ -103,6 +103,14 @@ impl Until {
         let keep = |kept: u64| unix_ms.saturating_add((seconds - kept).saturating_mul(1_000));
         Self { moves_unix_ms: keep((seconds / 2).min(180)), guests_unix_ms: keep((seconds / 6).min(30)) }
     }
+
+    /// Until when hosts wait for the last writes of a guest that was ended. A third of the time after the guests' limit is left then.
+    #[must_use]
+    pub fn last_writes_unix_ms(self) -> u64 {
+        // [`Self::within`] leaves half as much time after the guests' limit as between the two limits, but at most 30 s.
+        let left_ms = (self.guests_unix_ms.saturating_sub(self.moves_unix_ms) / 2).min(30_000);
+        self.guests_unix_ms.saturating_add(left_ms * 2 / 3)
+    }
 }
 
 /// How a VM leaves its host.

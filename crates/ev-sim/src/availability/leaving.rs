@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - a host that could take the guest over gives up its part only after the other host has really run that guest;
-//! - after a power failure, the guest runs again on whichever host returns.
+//! - after a power failure, the guest runs again on whichever host returns, also if it had to be ended by force.
 
 use std::collections::BTreeSet;
 
@@ -92,17 +92,24 @@ pub fn leaving(seed: u64) -> Departures {
 pub fn power_failure(seed: u64) {
     let (mut world, mut daemons) = (new_world(seed), Daemons::default());
     world.calm = true;
-    let told_ms = [(); 2].map(|()| 10_000 + world.rng.within(0..15_000));
+    world.ignores_shutdown = world.rng.per_mille(300);
+    // A guest that uses up its time needs both batteries to their end. So the hosts share one UPS then.
+    let apart_ms_max = if world.ignores_shutdown { 2_000 } else { 15_000 };
+    let told_ms = [(); 2].map(|()| 10_000 + world.rng.within(0..apart_ms_max));
     while world.hosts.iter().any(|host| host.life == Life::Up) {
         for (index, told_ms) in told_ms.into_iter().enumerate() {
             switch_off(&mut world, index, told_ms);
         }
         daemons.pass(&mut world, STEP_MS);
-        assert!(
-            world.now_ms < 30_000 + BATTERY_MS,
-            "a host still runs when the battery is empty: {:?}",
-            world.state.maintenance
-        );
+        for (host, told_ms) in world.hosts.iter().zip(told_ms) {
+            let has_left = host.life != Life::Up || world.state.stage_of(host.id) == Some(Stage::Out);
+            assert!(
+                has_left || world.now_ms < told_ms + BATTERY_MS,
+                "a host is still needed when its battery is empty: {:?}",
+                world.state.maintenance
+            );
+        }
+        assert!(world.now_ms < 30_000 + BATTERY_MS, "a host still runs: {:?}", world.state.maintenance);
     }
     assert!(world.vm().authority.clean, "the guest was not shut down: {:?}", world.vm().authority);
     let back = usize::from(world.rng.per_mille(500));
@@ -116,7 +123,7 @@ pub fn power_failure(seed: u64) {
 pub(super) fn switch_off(world: &mut World, index: usize, told_ms: u64) {
     let (host, now_ms) = (world.hosts[index].id, world.now_ms);
     if told_ms <= now_ms && world.state.takes_vms(host) {
-        let until = Some(Until { moves_unix_ms: told_ms + BATTERY_MS / 2, guests_unix_ms: told_ms + BATTERY_MS });
+        let until = Some(Until::within(told_ms, BATTERY_MS / 1_000));
         let how =
             Leaving { purpose: Purpose::PowerOff, force: true, stay: false, system_stops: true, at_once: false, until };
         begin_to_leave(world, index, how);

@@ -342,7 +342,9 @@ impl World {
                 Action::Resume => self.pause(index, false, Event::ResumedNow),
                 Action::End { cause } => {
                     self.hosts[index].qemu = None;
-                    self.send(InFlight::Done { on: index, event: Event::Ended { cause, clean: false } });
+                    // The AM flushes the disks of a guest that it was asked to end.
+                    let clean = cause == EndCause::Forced;
+                    self.send(InFlight::Done { on: index, event: Event::Ended { cause, clean } });
                 }
                 Action::PowerDown if self.ignores_shutdown => {}
                 Action::PowerDown => {

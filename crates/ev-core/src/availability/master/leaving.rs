@@ -27,6 +27,8 @@ enum Carrying {
     /// There is nothing left to wait for.
     Shown,
     NotYet,
+    /// The guest has ended, and its last writes can still reach the other host.
+    LastWrites,
     /// Why not.
     Failed(String),
 }
@@ -74,6 +76,9 @@ impl Leaving {
                     return Some(MaintenanceChange::End { stay: false, why: Some(why) });
                 }
                 Carrying::NotYet => waits |= !is_late,
+                Carrying::LastWrites => {
+                    waits |= known.how.until.is_none_or(|until| unix_ms < until.last_writes_unix_ms());
+                }
                 Carrying::Shown | Carrying::Failed(_) => {}
             }
             guests.insert(vm.id, since);
@@ -87,7 +92,7 @@ impl Leaving {
             let works = |host: &HostId| view.is_heard(*host) && view.state.stage_of(*host) != Some(Stage::Out);
             let is_recent = self.off_since.get(&vm.id).is_some_and(|since| view.now.since(*since) < LAST_WRITES_MAX);
             let may_get_in_sync = vm.hosts.iter().all(works) && is_recent;
-            return if may_get_in_sync { Carrying::NotYet } else { Carrying::Shown };
+            return if may_get_in_sync { Carrying::LastWrites } else { Carrying::Shown };
         }
         let Some(active) = vm.authority.active else { return Carrying::NotYet };
         let report = view.reports.last(vm.id, active).filter(|(at, _)| *at > empty_since).map(|(_, report)| report);

@@ -126,3 +126,27 @@ fn hosts_wait_for_a_while_until_both_have_the_last_writes_of_a_guest_that_was_sh
         assert!(bench.state.can_go(H2));
     }
 }
+
+#[test]
+fn the_last_writes_of_a_guest_that_is_ended_at_the_time_limit_get_a_part_of_the_time_that_is_left() {
+    for (within_s, ended_ms, waits_ms) in [(30, 25_000, 3_333), (90, 75_000, 10_000), (1_080, 1_050_000, 20_000)] {
+        for gets_in_sync in [true, false] {
+            let mut bench = leaving(Purpose::PowerOff);
+            let how = &mut bench.state.maintenance.get_mut(&H2).unwrap().how;
+            (how.system_stops, how.until) = (true, Some(Until::within(bench.now_ms - 4_000, within_s)));
+            let change = MaintenanceChange::Leave { vm: vm_id(1), exit: Exit::ShutsDown };
+            bench.state.must(Command::Maintenance { host: H2, change });
+            pass(&mut bench, ended_ms);
+            bench.commit((1, AuthorityChange::ReplicaLost { disk: disk_id(1, 0), host: H2 }));
+            bench.commit((1, AuthorityChange::Ended { clean: true }));
+            pass(&mut bench, waits_ms - 200);
+            assert!(!bench.state.can_go(H2), "within {within_s} s");
+            if gets_in_sync {
+                bench.commit((1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H2 }));
+            } else {
+                pass(&mut bench, 400);
+            }
+            assert!(bench.state.can_go(H2), "within {within_s} s");
+        }
+    }
+}
