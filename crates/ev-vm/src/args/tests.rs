@@ -152,7 +152,7 @@ fn devices_that_came_later_are_behind_the_bridge_and_keep_their_slots() {
 }
 
 #[test]
-fn under_kvm_disks_have_a_thread_of_their_own_unless_the_guest_is_paused_often() {
+fn the_arguments_for_kvm_give_disks_a_thread_of_their_own_unless_the_guest_is_paused_often() {
     let has = |is_paused_often, word: &str| {
         let spec = GuestSpec { is_paused_often, ..spec(GuestSystem::Linux, 1) };
         let line = command_line(&Qemu::at(Path::new("qemu"), None), &Accelerator::Kvm, &spec, &OpenFiles::default());
