@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -67,6 +67,20 @@ pub fn unpack(names: &[String], options: &[String], into: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Downloads a source package from a suite of `archive`, and unpacks it in `folder` with Debian's patches. Returns where it is.
+pub fn unpack_source(name: &str, (archive, suite): (&str, &str), folder: &Path) -> Result<PathBuf> {
+    let options = private_lists(&folder.join("apt"), "deb-src", archive, &[suite])?;
+    update_lists(&options)?;
+    let mut download = Command::new("apt-get");
+    download.args(options).args(["source", "--download-only", name]).current_dir(folder);
+    with_patience(|| quiet(&mut download))?;
+    let mut files = fs::read_dir(folder)?.flatten().map(|entry| entry.path());
+    let described = files.find(|path| path.extension().is_some_and(|end| end == "dsc"));
+    let source = folder.join(name);
+    quiet(Command::new("dpkg-source").arg("--extract").arg(described.context("apt has saved no .dsc")?).arg(&source))?;
+    Ok(source)
+}
+
 /// Unpacks packages with what they need into `target/<folder>`, unless that exists. Installed ones would start daemons.
 pub fn unpack_once(folder: &str, names: &[&str]) -> Result<()> {
     let folder = target().join(folder);
@@ -115,12 +129,16 @@ pub fn debian_source() -> Result<String> {
 
 /// Apt's options for lists of its own, so that the machine's set-up stays as it is.
 pub fn private_apt(folder: &Path, source: &str, suites: &[&str]) -> Result<Vec<String>> {
+    private_lists(folder, "deb", source, suites)
+}
+
+fn private_lists(folder: &Path, kind: &str, source: &str, suites: &[&str]) -> Result<Vec<String>> {
     for name in ["lists/partial", "cache/archives/partial"] {
         fs::create_dir_all(folder.join(name))?;
     }
     let list = folder.join("sources.list");
     let lines: String =
-        suites.iter().map(|suite| format!("deb [signed-by={KEYRING}] {source} {suite} main\n")).collect();
+        suites.iter().map(|suite| format!("{kind} [signed-by={KEYRING}] {source} {suite} main\n")).collect();
     fs::write(&list, lines).with_context(|| format!("writing {}", list.display()))?;
     let option = |name: &str, path: &Path| format!("--option={name}={}", path.display());
     Ok(vec![

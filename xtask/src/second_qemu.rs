@@ -11,7 +11,7 @@ use crate::packages::{self, debian_source, private_apt};
 use crate::run::{quiet, target};
 use crate::steps::step;
 
-const SUITE: &str = "bookworm-backports";
+pub const SUITE: &str = "bookworm-backports";
 const SUITES: [&str; 2] = ["bookworm", SUITE];
 /// QEMU itself first.
 pub const PACKAGES: [&str; 6] =
@@ -20,6 +20,11 @@ pub const PACKAGES: [&str; 6] =
 /// Where it is: a program of the usual name, which finds its own data and modules.
 pub fn program() -> PathBuf {
     folder().join("qemu-system-x86_64")
+}
+
+/// The folders with its firmware.
+pub fn firmware_folders() -> [PathBuf; 2] {
+    ["qemu", "seabios"].map(|name| folder().join("root/usr/share").join(name))
 }
 
 fn folder() -> PathBuf {

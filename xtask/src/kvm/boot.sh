@@ -31,6 +31,10 @@ ip link set lo up
 stty --file /dev/ttyS1 raw
 # This hangs if the timer of a processor is dead.
 for processor in 0 1 2; do taskset --cpu-list $processor sleep 0.01; done
+# One KVM guest always exists, so Linux does not patch its scheduler while the job runs (ADR 57). 0xAE01 is KVM_CREATE_VM.
+mkfifo /run/kvm-held
+perl -e 'open K, "+<", "/dev/kvm" and ioctl K, 0xAE01, 0 and print "held\n"; close STDOUT; sleep' >/run/kvm-held &
+grep -q held /run/kvm-held
 : >/io/booted
 status=0
 # No guest may run on the first processor: the emulator damages its state for AMD-V (ADR 57).

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
+use super::emulator;
 use super::job::{Job, quoted};
 use crate::guests::cpio::Archive;
 use crate::guests::kernel::{self, HOST, Kernel};
@@ -31,6 +32,7 @@ const DISK_BYTES: u64 = 200 << 30;
 /// The kernel and the settings with which the machine starts.
 #[derive(Debug)]
 pub struct Machine {
+    emulator: PathBuf,
     kernel: Kernel,
     initrd: Vec<u8>,
     /// The rate of the time stamp counter that Linux is told. It is higher than the true one, so all clocks run slower.
@@ -39,9 +41,9 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Gets the kernel, and makes the initial RAM disk. `slowness` is that of this machine: see [`crate::speed`].
+    /// Gets the emulator and the kernel, and makes the initial RAM disk. `slowness` is that of this machine: see [`crate::speed`].
     pub fn prepare(slowness: f64) -> Result<Self> {
-        let kernel = kernel::ensure(HOST)?;
+        let (emulator, kernel) = (emulator::ensure()?, kernel::ensure(HOST)?);
         let mut archive = Archive::default();
         for name in ["dev", "proc", "bin", "modules", "new"] {
             archive.folder(name);
@@ -54,7 +56,7 @@ impl Machine {
         }
         let slowness = slowness.max(1.0);
         let (tsc_khz, boot_time_max) = (tsc_khz() * CLOCK_DIVISOR * slowness, BOOT_TIME_MAX.mul_f64(slowness));
-        Ok(Self { kernel, initrd: archive.finish(), tsc_khz, boot_time_max })
+        Ok(Self { emulator, kernel, initrd: archive.finish(), tsc_khz, boot_time_max })
     }
 
     /// Boots the machine, runs the job in it, and returns whether the job succeeded.
@@ -83,7 +85,10 @@ impl Machine {
     }
 
     fn qemu(&self, job: &Job, initrd: &Path, disk: &Path) -> Command {
-        let mut qemu = Job::with_time_limit(second_qemu::program());
+        let mut qemu = Job::with_time_limit(&self.emulator);
+        for folder in second_qemu::firmware_folders() {
+            qemu.arg("-L").arg(folder);
+        }
         qemu.args(["-nodefaults", "-no-reboot", "-display", "none", "-machine", "q35", "-accel", "tcg,thread=multi"]);
         // `boot.sh` leaves the first processor unused.
         qemu.args(["-cpu", "EPYC,+svm,+npt", "-smp", "3", "-m", MEMORY_MIB]);

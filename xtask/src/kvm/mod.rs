@@ -3,6 +3,7 @@
 //! They use this machine's KVM if that can run ordinary guests. Otherwise each test gets an emulated machine of its own.
 
 mod compiler;
+mod emulator;
 mod job;
 mod machine;
 
