@@ -2,7 +2,6 @@
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::Ordering;
 
 use ev_engines::checkpoint::Epoch;
@@ -18,16 +17,7 @@ use crate::support::{in_namespace, ip, patience};
 const SEGMENT_BYTES: usize = 1_000;
 const ADDRESSES: [u8; 8] = [10, 0, 0, 1, 10, 0, 0, 2];
 
-/// Locked while the TAP device of a QEMU is made. A pump finds the device through that QEMU, which starts afterwards.
-static BEFORE_QEMU_STARTS: Mutex<()> = Mutex::new(());
-
-fn tap_of_the_next_qemu(network: &PrivateNetwork, name: &str) -> OwnedFd {
-    let _not_started = BEFORE_QEMU_STARTS.lock().unwrap();
-    network.add_tap(name).unwrap()
-}
-
 fn connect(path: &Path) -> std::io::Result<QemuEnd> {
-    let _started = BEFORE_QEMU_STARTS.lock().unwrap();
     let network = PrivateNetwork::of_process(std::process::id()).unwrap();
     network.connect(path.to_str().unwrap()).map(QemuEnd::Packets)
 }
@@ -170,7 +160,7 @@ fn no_frame_passes_a_closed_gate_and_the_last_frames_of_a_qemu_leave_before_the_
             assert_eq!(place.seen(number).await, expected);
         }
         until("the end of the connection", || !pump.is_connected()).await;
-        let qemu = tap_of_the_next_qemu(&network, "nic-0");
+        let qemu = network.add_tap("nic-0").unwrap();
         until("the next connection", || pump.is_connected()).await;
         write(&qemu, &frame(GUEST, 501, 60));
         assert_eq!(place.seen(number).await, 501);
