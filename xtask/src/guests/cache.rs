@@ -37,13 +37,17 @@ impl Inputs {
         inputs.hasher.update(&bytes);
         Ok(inputs)
     }
+
+    pub fn hash(&self) -> String {
+        self.hasher.finalize().to_hex().to_string()
+    }
 }
 
 /// The folder of the guest `name`, made by `build` in a fresh folder unless it is there already with the same inputs.
 pub fn ensure(name: &str, inputs: &Inputs, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let made = folder().join(name);
     let stamp = made.join("inputs");
-    let hash = inputs.hasher.finalize().to_hex().to_string();
+    let hash = inputs.hash();
     if fs::read_to_string(&stamp).is_ok_and(|found| found == hash) {
         return Ok(made);
     }

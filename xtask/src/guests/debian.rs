@@ -10,6 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use super::cache::Inputs;
 use super::disk;
 use crate::packages;
 use crate::run::quiet;
@@ -23,7 +24,7 @@ pub const PASSWORD: &str = "evenkeel";
 /// Virtual size of the disk.
 const DISK_BYTES: u64 = 3 << 30;
 /// Raise when the recipe changes, so that cached images are rebuilt.
-pub const RECIPE_VERSION: u32 = 11;
+const RECIPE_VERSION: u32 = 11;
 
 const PACKAGES: &str = "systemd-sysv,dbus,udev,linux-image-cloud-amd64,initramfs-tools,postgresql-15,qemu-guest-agent,\
                         iproute2,kmod,zstd";
@@ -94,6 +95,12 @@ pub(super) const MASKED_UNITS: [&str; 33] = [
     "man-db.timer",
     "logrotate.timer",
 ];
+
+/// The name changes with the recipe and with the program that counts.
+pub fn image_name() -> Result<String> {
+    let counter = Inputs::default().path("guests/tiny/Cargo.toml")?.path("guests/tiny/src")?;
+    Ok(format!("debian-{RECIPE_VERSION}-{:.8}.qcow2", counter.hash()))
+}
 
 /// Builds the image at `image`, working below `work`, which it empties first. `counter` is the program of the tiny guest. Takes about two minutes.
 pub fn build(image: &Path, work: &Path, counter: &Path) -> Result<()> {

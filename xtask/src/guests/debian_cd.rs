@@ -12,7 +12,7 @@ const CLIENT: &str = "10.10.3.200";
 
 /// `target/guests/debian-cd`.
 pub fn ensure() -> Result<()> {
-    let image = format!("debian-{}.qcow2", super::debian::RECIPE_VERSION);
+    let image = super::debian::image_name()?;
     let files = [workspace().join(SCRIPT), super::folder().join(&image)];
     let inputs = Inputs::default().path(SCRIPT)?.text(&image);
     cache::ensure("debian-cd", &inputs, |folder| {

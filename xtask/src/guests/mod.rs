@@ -47,7 +47,7 @@ pub fn make_tiny() -> Result<()> {
 
 /// Makes the guest with Debian and PostgreSQL alone.
 pub fn make_debian() -> Result<()> {
-    let image = folder().join(format!("debian-{}.qcow2", debian::RECIPE_VERSION));
+    let image = folder().join(debian::image_name()?);
     if !image.exists() {
         debian::check_tools()?;
         let counter = tiny::build_program()?;
