@@ -192,6 +192,11 @@ pub fn lint() -> Result<()> {
     in_spare_time(checker("clippy").args(["--all-targets", "--keep-going", "--", "--deny", "warnings"]))
 }
 
+/// No build of all tests has these, because the library replaces `mmap`.
+pub fn test_tracking_library() -> Result<()> {
+    show(cargo().args(["test", "--package", "ev-ramtrack", "--lib"]))
+}
+
 /// Fails when the documentation links to something that does not exist.
 pub fn document() -> Result<()> {
     in_spare_time(checker("doc").args(["--no-deps", "--keep-going"]).env("RUSTDOCFLAGS", "--deny warnings"))

@@ -45,7 +45,7 @@ pub fn check() -> Result<()> {
 }
 
 /// Returns the folder of the console.
-fn install_tools() -> Result<PathBuf> {
+pub fn install_tools() -> Result<PathBuf> {
     require_node()?;
     let folder = workspace().join("console");
     if changed(&folder.join("package-lock.json"))? > changed(&folder.join("node_modules/.package-lock.json"))? {

@@ -15,6 +15,8 @@ use crate::run::{by_lines, cargo, show, target, workspace};
 
 /// An exit code of cargo-nextest.
 const A_TEST_HAS_FAILED: i32 = 100;
+/// Without this option, a setting of cargo-nextest could hide tests.
+pub const UNFILTERED: &str = "--ignore-default-filter";
 
 /// One run of cargo-nextest.
 #[derive(Debug)]
@@ -49,7 +51,7 @@ impl Run {
         let filter = |Test { name, package, binary, .. }: &Test| {
             ["--filterset".to_owned(), format!("test(={name}) & package(={package}) & binary(={binary})")]
         };
-        Self::of(profile, &tests.iter().flat_map(filter).collect::<Vec<_>>(), slowness)
+        Self::of(profile, &tests.iter().flat_map(filter).chain([UNFILTERED.to_owned()]).collect::<Vec<_>>(), slowness)
     }
 
     /// Runs the tests, and gives each one to `take` as soon as it has ended. A failed test is no error, and `target/failures` gets its output.

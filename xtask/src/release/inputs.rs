@@ -76,7 +76,22 @@ impl Inputs {
         for (path, content) in files {
             inputs.add(path, content, rust(path).map(Split::of), reach(path, &of_tests));
         }
+        for (path, text) in files.keys().filter_map(|path| Some((path, rust(path)?))) {
+            inputs.add_borrowed(package_of(path), text);
+        }
         inputs
+    }
+
+    /// Code that names the folder `tests` of another crate can use each script and data file in it.
+    fn add_borrowed(&mut self, package: &str, text: &str) {
+        for rest in text.split("../").skip(1) {
+            let Some((name, _)) = rest.trim_start_matches("crates/").split_once("/tests") else { continue };
+            let folder = format!("crates/{name}/tests/");
+            let lent = self.files.range(folder.clone()..).take_while(|(path, _)| path.starts_with(&folder));
+            for (_, hash) in lent.filter(|(path, _)| !path.ends_with(".rs")) {
+                self.packages.entry(package.to_owned()).or_default().shared.update(hash.as_bytes());
+            }
+        }
     }
 
     fn add(&mut self, path: &str, content: &[u8], split: Option<Split>, reach: Reach) {
@@ -197,16 +212,17 @@ fn short(sum: &Hasher) -> String {
 mod tests {
     use super::*;
 
-    const FILES: [(&str, &str); 10] = [
+    const FILES: [(&str, &str); 11] = [
         (
             "crates/a/src/lib.rs",
             "fn a() { EARLY }\n#[cfg(test)]\nmod fixtures;\n#[cfg(test)]\nmod tests {\n    fn help() { HELP }\n    #[test]\n    fn unit() {\n        UNIT\n    }\n}\nfn b() { LATE }\n",
         ),
         ("crates/a/src/fixtures/more.rs", "FIXTURE"),
+        ("crates/a/tests/server.py", "SERVER"),
         ("crates/ev-sim/src/lib.rs", "MODEL"),
         ("console/e2e/page.js", "SCRIPT"),
         ("packaging/debian/rules", "RULES"),
-        ("tests/src/lab.rs", "HARNESS"),
+        ("tests/src/lab.rs", "HARNESS \"/../crates/a/tests\""),
         ("tests/src/bin/ev-soak/main.rs", "SOAK"),
         ("tests/tests/all/main.rs", "mod disks;\nmod MODULE;\n"),
         (
@@ -246,6 +262,7 @@ mod tests {
             ("SCRIPT", "page"),
             ("FILL", "full page dies"),
             ("HARNESS", "full page dies"),
+            ("SERVER", "unit full page dies"),
             ("MODEL", ""),
             ("MODULE", ""),
             ("SOAK", ""),

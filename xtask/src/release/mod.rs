@@ -21,10 +21,22 @@ use self::standing::Standing;
 use crate::needs::Need;
 use crate::run::{replace_file, target, workspace};
 use crate::steps::heading;
-use crate::{ci, faults, programs, setup};
+use crate::{ci, console, faults, programs, setup};
 
 /// Variables that begin like this can shorten a test, repeat it, or give it other programs.
-const WEAKENING: [&str; 6] = ["EVENKEEL_", "EV_TEST_", "INSTA_", "NEXTEST_", "PROPTEST_", "TRYCMD"];
+const WEAKENING: [&str; 11] = [
+    "CARGO_BUILD_RUSTFLAGS",
+    "CARGO_ENCODED_RUSTFLAGS",
+    "CARGO_PROFILE_",
+    "CARGO_TARGET_X86_64_",
+    "EVENKEEL_",
+    "EV_TEST_",
+    "INSTA_",
+    "NEXTEST_",
+    "PROPTEST_",
+    "RUSTFLAGS",
+    "TRYCMD",
+];
 const HARMLESS: [&str; 2] = ["EVENKEEL_LICENCE_KEY", "EVENKEEL_SCREENSHOTS"];
 
 #[derive(Debug, clap::Args)]
@@ -44,6 +56,9 @@ impl Release {
         let (checkout, results) = (Checkout::read(workspace())?, Results::of(workspace()));
         // A damaged file is named before the long build.
         results.read()?;
+        for name in &checkout.not_in_git {
+            eprintln!("{name} is not in git, but counts as a source. If it is none, move it out of the checkout.");
+        }
         if self.check {
             setup::for_listing().and_then(|()| programs::build_tests())?;
         } else {
@@ -54,7 +69,7 @@ impl Release {
         plan.retain(|item| self.selects(item));
         ensure!(!plan.is_empty(), "no test of these tiers has one of these words in its name");
         if !self.check {
-            results.prune(|key| keys.contains(key))?;
+            results.sort()?;
             run_due(&plan, &checkout, &results)?;
         }
         checkout.check_unchanged()?;
@@ -62,7 +77,9 @@ impl Release {
         let (selected, all, programs) = (plan.len(), keys.len(), checkout.inputs.of_programs());
         print!("\nThis report covers {selected} of {all} tests, for the programs {programs}.\n{standing}");
         write_table_of_faults(&standing)?;
-        standing.check()
+        standing.check()?;
+        // Not earlier, because a change that has ended the other results can be a mistake.
+        if !self.check && selected == all { results.prune(|key| keys.contains(key)) } else { Ok(()) }
     }
 
     fn selects(&self, item: &Item) -> bool {
@@ -78,6 +95,7 @@ fn prepare() -> Result<()> {
         }
     }
     [Need::Tracking, Need::Node].into_iter().try_for_each(|need| need.require("release"))?;
+    console::install_tools()?;
     ci::prepare(ci::for_any_test).map(drop)
 }
 

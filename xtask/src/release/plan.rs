@@ -10,6 +10,7 @@ use super::inputs::Inputs;
 use super::results::Key;
 use crate::advisories::Registry;
 use crate::needs::{self, Need, Test};
+use crate::nextest::UNFILTERED;
 use crate::run::workspace;
 use crate::{ci, console, dependencies, faults, fuzz, tidy, tiers};
 
@@ -75,6 +76,7 @@ pub fn all(inputs: &Inputs) -> Result<Vec<Item>> {
     check("the code's documentation", "", Work::Check(ci::document));
     check("the console's lints", "console/", Work::Check(console::lint));
     check("the console's types and unit tests", "console/src/", Work::Check(console::check));
+    check("the tracking library's unit tests", "crates/ev-ramtrack/", Work::Check(ci::test_tracking_library));
     check("licences", "deny.toml", Work::Check(dependencies::check));
     check("advisories for crates", "deny.toml", Work::Advisories(Registry::Crates));
     check("advisories for npm packages", "console/package", Work::Advisories(Registry::Npm));
@@ -95,7 +97,7 @@ pub fn all(inputs: &Inputs) -> Result<Vec<Item>> {
 }
 
 fn tests(inputs: &Inputs) -> Result<Vec<Item>> {
-    let list = |filter: &str| needs::list(&["--workspace", "--filterset", filter].map(str::to_owned));
+    let list = |filter: &str| needs::list(&["--workspace", UNFILTERED, "--filterset", filter].map(str::to_owned));
     let names = |filter: &str| anyhow::Ok(list(filter)?.iter().map(Test::full_name).collect::<BTreeSet<_>>());
     let (each_change, long) = (names(&tiers::each_change())?, names(&tiers::long())?);
     let item = |test: Test| {

@@ -65,9 +65,8 @@ impl Results {
             if line.trim().is_empty() {
                 continue;
             }
-            let entry: Entry = serde_json::from_str(line).with_context(|| {
-                format!("line {number} of {FILE} is damaged: restore it from git, or delete that line")
-            })?;
+            let entry: Entry = serde_json::from_str(line)
+                .with_context(|| format!("line {number} of {FILE} is damaged: delete that line, and no other"))?;
             if entries.get(&entry.key).is_none_or(|known| known.verdict <= entry.verdict) {
                 entries.insert(entry.key.clone(), entry);
             }
@@ -79,6 +78,11 @@ impl Results {
         let (_lock, line) = (self.lock()?, serde_json::to_string(entry)? + "\n");
         let file = File::options().create(true).append(true).open(&self.0);
         file.and_then(|mut file| file.write_all(line.as_bytes())).with_context(|| format!("writing {FILE}"))
+    }
+
+    /// Sorts the file, and ends its last line.
+    pub fn sort(&self) -> Result<()> {
+        self.prune(|_| true)
     }
 
     /// Sorts the file, and drops the results of other sources. Failures stay, because a change can be taken back.

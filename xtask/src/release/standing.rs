@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use clap::ValueEnum;
 
 use super::plan::{Item, Tier, Work};
-use super::results::{Entries, Verdict};
+use super::results::{Entries, FILE, Verdict};
 use crate::steps::readable;
 
 /// Further tests without a result are only counted.
@@ -34,7 +34,11 @@ impl<'a> Standing<'a> {
 
     pub fn check(&self) -> Result<()> {
         let [failed, missing] = [Some(Verdict::Failed), None].map(|verdict| self.with(verdict).count());
-        ensure!(failed == 0, "{failed} failed. Such a test runs again when it or the programs have changed");
+        ensure!(
+            failed == 0,
+            "{failed} failed; target/failures and target/kvm-runs have the output of tests. A failed test runs again when it or the \
+             programs have changed. If you have mended a document, a time limit or the machine instead, delete its line in {FILE}"
+        );
         ensure!(missing == 0, "{missing} without a result for these sources: run cargo xtask release");
         Ok(())
     }
