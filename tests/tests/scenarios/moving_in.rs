@@ -72,18 +72,22 @@ fn debian_that_had_ide_disks_boots() {
 }
 
 #[test]
-fn debian_that_had_sata_disks_boots() {
-    boots(&descriptor(20, "AHCI", "E1000"), "/ata");
-}
-
-#[test]
-fn debian_that_had_scsi_disks_boots() {
-    boots(&descriptor(6, "VirtualSCSI", "VmxNet3"), "/ata");
-}
-
-#[test]
-fn debian_that_had_nvme_disks_boots() {
-    boots(&descriptor(20, "vmware.nvme.controller", "E1000e"), "/ata");
+fn debian_that_had_sata_disks_boots_and_gets_the_same_hardware_for_scsi_and_nvme() {
+    let (lab, folder) = boots(&descriptor(20, "AHCI", "E1000"), "/ata");
+    let pool = Pool::of(&lab);
+    let hardware = |name: &str| {
+        let vm = pool.vm("h1", name);
+        (vm.devices, vm.machine, vm.firmware, vm.boot, vm.disks.len(), vm.nics.len())
+    };
+    for (name, kind, controller, adapter) in
+        [("scsi", 6, "VirtualSCSI", "VmxNet3"), ("nvme", 20, "vmware.nvme.controller", "E1000e")]
+    {
+        let file = folder.path().join(format!("{name}.ovf"));
+        std::fs::write(&file, descriptor(kind, controller, adapter)).expect("room");
+        let address = format!("{ADDRESS}/24");
+        pool.ok("h1", &["vm-import", name, &file.display().to_string(), "--address", &address]);
+        assert_eq!(hardware(name), hardware("shop"), "{name}");
+    }
 }
 
 #[test]

@@ -6,18 +6,9 @@ use super::protected;
 
 const RAISES: usize = 10;
 
-#[test]
-fn a_guest_is_raised_to_level_3_ten_times_without_a_restart() {
-    raise_again_and_again();
-}
-
 /// `cargo xtask test --kvm` starts the compiler, because of this test's name.
 #[test]
 fn a_guest_is_raised_to_level_3_ten_times_beside_a_compiler_without_a_restart() {
-    raise_again_and_again();
-}
-
-fn raise_again_and_again() {
     let lab = TestLab::up(2, 1);
     let (system, stream) = protected(&lab, Pool::create(&lab));
     let boot_id = system.boot_id();
