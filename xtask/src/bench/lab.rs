@@ -20,6 +20,7 @@ pub fn build_programs() -> Result<()> {
             "ev-checkpoints",
             "ev-failover",
             "ev-guest-speed",
+            "ev-imports",
             "ev-lab",
             "ev-moves",
             "ev-peers",

@@ -8,6 +8,7 @@ mod delta_copy;
 mod export;
 mod failover;
 mod guest;
+mod imports;
 mod lab;
 mod limit;
 mod mirror;
@@ -120,6 +121,11 @@ pub enum Bench {
         #[arg(long, value_enum, default_value_t = Output::Table)]
         output: Output,
     },
+    /// The time and memory of an import, beside `qemu-img convert`
+    Import {
+        #[arg(long, value_enum, default_value_t = Output::Table)]
+        output: Output,
+    },
     /// The time, reading and memory of a backup after 1 % of a disk has changed, beside restic on the raw file
     Backup {
         #[arg(long, value_enum, default_value_t = Output::Table)]
@@ -202,6 +208,7 @@ pub fn run(bench: &Bench, build: Build) -> Result<()> {
         Bench::Mirror { output, peer, case, rounds, quick } => {
             mirror::run(*output, peer, case, if *quick { mirror::QUICK_ROUNDS } else { *rounds })
         }
+        Bench::Import { output } => imports::run(*output),
         Bench::Backup { output } => backup::run(*output),
         Bench::Standby { every, rounds, area_mib, output } => standby::run(*every, *rounds, *area_mib, *output),
         Bench::Snapshot { output } => snapshot::run(*output),
