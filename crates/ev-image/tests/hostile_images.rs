@@ -9,6 +9,8 @@ use std::task::Poll;
 
 use ev_image::room::Room;
 use ev_image::{DISK_BYTES_MAX, ImageError, ImageInfo, ImageTool, Refusal, Source, create_target};
+use ev_testkit::public_qemu_10;
+use tempfile::TempDir;
 
 /// The number of a user that has no account.
 const USER: u32 = 70_000;
@@ -16,8 +18,8 @@ const CLUSTER_BYTES: u64 = 2 << 20;
 const GIB: u64 = 1 << 30;
 const MIB: u64 = 1 << 20;
 
-fn tools() -> Vec<ImageTool> {
-    vec![ImageTool::installed(USER), ImageTool { program: ev_testkit::qemu_10().join("usr/bin/qemu-img"), user: USER }]
+fn tools(qemu_10: &TempDir) -> Vec<ImageTool> {
+    vec![ImageTool::installed(USER), ImageTool { program: qemu_10.path().join("usr/bin/qemu-img"), user: USER }]
 }
 
 fn run(program: &str, arguments: &[&str]) {
@@ -74,7 +76,7 @@ async fn a_disk_of_64_tib_in_a_few_kilobytes_is_refused_before_anything_is_writt
     let (made, copied) = (made.to_str().unwrap(), image.to_str().unwrap());
     run("qemu-img", &["create", "-q", "-f", "qcow2", "-o", "cluster_size=2M", made, "64T"]);
     run("cp", &["--sparse=always", made, copied]);
-    for tool in tools() {
+    for tool in tools(&public_qemu_10()) {
         let info = tool.inspect(&image.as_path().into(), None).await.unwrap();
         assert_eq!(info.virtual_bytes, DISK_BYTES_MAX);
         assert!(info.allocated_bytes < 64 << 10, "{info:?}");
@@ -90,7 +92,7 @@ async fn an_image_that_unpacks_to_more_than_the_disk_has_is_refused_before_it_is
     let image = disk.join("bomb.qcow2");
     bomb(&image, 512 * GIB);
     assert!(fs::metadata(&image).unwrap().len() < 20 * MIB);
-    for tool in tools() {
+    for tool in tools(&public_qemu_10()) {
         let info = tool.inspect(&image.as_path().into(), None).await.unwrap();
         let target = empty(disk.join("copy.raw"), info.virtual_bytes);
         let error = tool.import_to_raw(&image.as_path().into(), &info, &target, |_| {}).await.unwrap_err();
@@ -158,7 +160,7 @@ async fn an_image_that_changes_after_the_check_of_its_header_reaches_no_other_fi
     // Without limits, the secret is copied.
     run("qemu-img", &["convert", "-f", "qcow2", "-O", "raw", &text("split"), &text("leak")]);
     assert!(fs::read(path("leak")).unwrap().starts_with(b"secret"));
-    for tool in tools() {
+    for tool in tools(&public_qemu_10()) {
         let (image, target) = (path("image.qcow2"), empty(path("copy.raw"), 4 * MIB));
         run("qemu-img", &["create", "-q", "-f", "qcow2", image.to_str().unwrap(), "4M"]);
         let info = tool.inspect(&image.as_path().into(), None).await.unwrap();
@@ -193,13 +195,13 @@ async fn a_vmdk_that_names_another_file_of_the_host_is_refused_and_never_reads_t
         // Without limits, the secret is copied.
         run("qemu-img", &["convert", "-f", "vmdk", "-O", "raw", image.to_str().unwrap(), leak.to_str().unwrap()]);
         assert!(fs::read(leak).unwrap().starts_with(b"secret"), "{name}");
-        for tool in tools() {
+        for tool in tools(&public_qemu_10()) {
             let error = tool.inspect(&image.as_path().into(), None).await.unwrap_err();
             assert!(matches!(error, ImageError::Refused { reason: Refusal::DataFile, .. }), "{name}: {error}");
         }
     }
     // The image changes after the check of its header.
-    for tool in tools() {
+    for tool in tools(&public_qemu_10()) {
         let (image, target) = (path("image.vmdk"), empty(path("copy.raw"), 4 * MIB));
         run("qemu-img", &["create", "-q", "-f", "vmdk", image.to_str().unwrap(), "4M"]);
         let info = tool.inspect(&image.as_path().into(), None).await.unwrap();

@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use tempfile::TempDir;
+
 /// Set in the second run of a test.
 const SECOND_RUN: &str = "EVENKEEL_TEST_SECOND_RUN";
 
@@ -48,6 +50,18 @@ pub fn qemu_10() -> PathBuf {
     let mut roots = program.ancestors().map(|folder| folder.join("qemu-10.0/root"));
     let root = roots.find(|root| root.join("usr/bin/qemu-system-x86_64").exists());
     root.expect("QEMU 10.0 is missing: run `cargo xtask setup`")
+}
+
+/// A copy of [`qemu_10`] that each user can run. The checkout can be in a folder that only root may enter, such as `/root`.
+///
+/// # Panics
+/// If QEMU 10.0 is not there, or the copy has no room.
+#[must_use]
+pub fn public_qemu_10() -> TempDir {
+    let copy = tempfile::tempdir().expect("a temporary folder");
+    let status = Command::new("cp").arg("-aT").arg(qemu_10()).arg(copy.path()).status();
+    assert!(status.expect("cp is installed").success(), "could not copy QEMU 10.0");
+    copy
 }
 
 /// Checks a page of the manual that is made from the program. With `EVENKEEL_WRITE_REFERENCE`, it writes the page instead.

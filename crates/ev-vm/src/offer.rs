@@ -126,7 +126,8 @@ mod tests {
     #[tokio::test]
     async fn both_emulators_offer_westmere_and_avx2_and_name_what_they_lack_of_skylake() {
         let installed = Qemu::at(Path::new("/usr/bin/qemu-system-x86_64"), None);
-        for qemu in [installed, Qemu::unpacked(&ev_testkit::qemu_10())] {
+        let qemu_10 = ev_testkit::public_qemu_10();
+        for qemu in [installed, Qemu::unpacked(qemu_10.path())] {
             let offer = qemu.offer(&Accelerator::Tcg { reason: WhyNotKvm::NoDevice }, &"nobody".into()).await.unwrap();
             assert_eq!(offer.lacks("Westmere-v1,+avx2"), Some(Vec::new()));
             assert_eq!(offer.lacks("Nehalem"), Some(Vec::new()));
