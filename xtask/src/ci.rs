@@ -13,7 +13,7 @@ use crate::needs::{self, Need};
 use crate::nextest::{self, Run};
 use crate::programs::{self, Build};
 use crate::repository::Repository;
-use crate::run::{cargo, in_spare_time, show, together, workspace};
+use crate::run::{cargo, in_spare_time, show, target, together, workspace};
 use crate::steps::{self, Parts, heading};
 use crate::{
     advisories, changes, console, dependencies, guests, junit, kvm, old_labs, packaging, released, setup, speed, tidy,
@@ -126,6 +126,7 @@ fn each_change(parts: &Parts, slowness: f64, also: impl FnOnce() + Send) -> Resu
 
 fn all_but_long(parts: &Parts) -> Result<()> {
     Need::Tracking.require("--all")?;
+    needs::require_public(&target(), "--all")?;
     let (slowness, first_seed) = (prepare(for_any_test)?, first_seed()?);
     let mut decisions = Run::filtered("decisions", &tiers::decisions(&tiers::all()), slowness)?;
     decisions.command.env(FIRST_SEED, &first_seed);
@@ -145,6 +146,7 @@ fn all_but_long(parts: &Parts) -> Result<()> {
 fn long(parts: &Parts) -> Result<()> {
     Need::Tracking.require("--long")?;
     Need::Node.require("--long")?;
+    needs::require_public(&target(), "--long")?;
     let slowness = prepare(for_any_test)?;
     parts.run("checking dependencies for known vulnerabilities", 300, advisories::check);
     let programs = prepare_long(|_| true)?;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -131,6 +132,18 @@ impl Need {
     pub fn require(self, tier: &str) -> Result<()> {
         self.why_not().map_or(Ok(()), |why| bail!("{tier} can't run on this machine, because {why}"))
     }
+}
+
+/// Some slow tests run a program below `folder` as another user. Fails at once if that user could not reach it.
+pub fn require_public(folder: &Path, tier: &str) -> Result<()> {
+    for above in folder.ancestors().filter(|above| above.exists()) {
+        ensure!(
+            above.metadata()?.mode() & 0o001 != 0,
+            "{tier} runs programs of the checkout as other users, who may not enter {}: move the checkout, for example to /srv",
+            above.display()
+        );
+    }
+    Ok(())
 }
 
 /// Says before the build which kinds of tests will be left out.
@@ -305,5 +318,16 @@ mod tests {
         assert_eq!(need_of("console::a_page_is_shown"), Some(Need::Node));
         assert_eq!(need_of("tools::shares::an_smb_share_is_a_target"), Some(Need::Shares));
         assert_eq!(need_of("kvm::job::tests::a_unit_test"), None);
+    }
+
+    #[test]
+    fn a_checkout_in_a_home_that_only_root_may_enter_is_refused_with_that_folder() {
+        let home = tempfile::tempdir().unwrap();
+        let with_mode = |mode| {
+            std::fs::set_permissions(&home, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+            require_public(&home.path().join("checkout/target"), "--all").map_err(|error| error.to_string())
+        };
+        assert!(with_mode(0o700).unwrap_err().contains(&format!("{}: move", home.path().display())));
+        assert_eq!(with_mode(0o711), Ok(()));
     }
 }

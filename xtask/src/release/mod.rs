@@ -18,7 +18,7 @@ use self::plan::{Item, Tier};
 use self::results::Results;
 use self::runner::Runner;
 use self::standing::Standing;
-use crate::needs::Need;
+use crate::needs::{self, Need};
 use crate::run::{replace_file, target, workspace};
 use crate::steps::heading;
 use crate::{ci, console, faults, programs, setup};
@@ -95,6 +95,7 @@ fn prepare() -> Result<()> {
         }
     }
     [Need::Tracking, Need::Node].into_iter().try_for_each(|need| need.require("release"))?;
+    needs::require_public(&target(), "release")?;
     console::install_tools()?;
     ci::prepare(ci::for_any_test).map(drop)
 }
