@@ -57,7 +57,7 @@ impl Release {
         // A damaged file is named before the long build.
         results.read()?;
         for name in &checkout.not_in_git {
-            eprintln!("{name} is not in git, but counts as a source. If it is none, move it out of the checkout.");
+            eprintln!("{name} is not in git, but counts as a source. Move logs and notes out of the checkout.");
         }
         if self.check {
             setup::for_listing().and_then(|()| programs::build_tests())?;
