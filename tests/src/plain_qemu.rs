@@ -57,6 +57,10 @@ impl<'a> PlainQemu<'a> {
         let accelerator = if self.like.accelerator.as_deref() == Some("kvm") { "kvm" } else { "tcg,thread=single" };
         let mut qemu = self.lab.command(host, "qemu-system-x86_64").expect("the host runs");
         qemu.args(["-nodefaults", "-display", "none", "-machine", "q35", "-accel", accelerator]);
+        if accelerator != "kvm" {
+            // As for Evenkeel's emulated guests, whose queues could hang otherwise (ADR 9).
+            qemu.args(["-global", "virtio-device.event_idx=off"]);
+        }
         // The guest's first process needs a console.
         qemu.args(["-serial", "null"]);
         qemu.args(["-cpu", &self.like.cpu_model, "-smp", value("--vcpus"), "-m", value("--memory")]);

@@ -230,6 +230,11 @@ fn machine(arguments: &mut Arguments, qemu: &Qemu, accelerator: &Accelerator, sp
             arguments.option("-global", format!("{device}.ioeventfd=off"));
         }
     }
+    // An emulated guest can miss a kick, and with an event index its queue would never go on (ADR 9). A guest that continues keeps the
+    // features that it has chosen, so its QEMU must offer them all.
+    if matches!(accelerator, Accelerator::Tcg { .. }) && !continues {
+        arguments.option("-global", "virtio-device.event_idx=off");
+    }
     if *accelerator == Accelerator::Kvm {
         serve_disks(arguments, spec);
     }

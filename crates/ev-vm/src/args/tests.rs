@@ -163,6 +163,19 @@ fn the_arguments_for_kvm_give_disks_a_thread_of_their_own_unless_the_guest_is_pa
 }
 
 #[test]
+fn only_an_emulated_guest_that_boots_is_offered_no_event_index() {
+    let lacks = |accelerator: &Accelerator, start| {
+        let spec = GuestSpec { start, ..spec(GuestSystem::Linux, 1) };
+        let line = command_line(&Qemu::at(Path::new("qemu"), None), accelerator, &spec, &OpenFiles::default());
+        line.iter().any(|argument| argument == "virtio-device.event_idx=off")
+    };
+    let tcg = Accelerator::Tcg { reason: WhyNotKvm::NoDevice };
+    assert!(lacks(&tcg, StartState::Running) && lacks(&tcg, StartState::Throwaway));
+    assert!(!lacks(&tcg, StartState::Waiting) && !lacks(&tcg, StartState::Never), "a running guest may use it");
+    assert!(!lacks(&Accelerator::Kvm, StartState::Running));
+}
+
+#[test]
 fn windows_gets_the_timers_of_hyper_v_only_with_a_machine_type_of_qemu_10() {
     let has_them = |system, machine: &str, has_timers| {
         words(&GuestSpec { machine: machine.to_owned(), has_timers, ..spec(system, 1) }).join(" ").contains("hv-stimer")

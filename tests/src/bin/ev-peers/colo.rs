@@ -57,6 +57,7 @@ fn launch(lab: &TestLab, host: &str, guest: &Guest<'_>, more: &[(&str, String)])
     let mut qemu = lab.command(host, "env").expect("the host runs");
     qemu.arg(format!("LD_PRELOAD={}", guest.library.display())).arg("qemu-system-x86_64");
     qemu.args(["-nodefaults", "-display", "none", "-serial", "null", "-machine", "pc", "-accel", "tcg,thread=single"]);
+    qemu.args(["-global", "virtio-device.event_idx=off"]);
     qemu.args(["-cpu", guest.cpu_model, "-m", value("--memory")]);
     qemu.args(["-kernel", value("--kernel"), "-initrd", value("--initrd"), "-append", value("--append")]);
     qemu.args(["-netdev", "tap,id=nic,ifname=tap0,script=no,downscript=no,vnet_hdr=off"]);
