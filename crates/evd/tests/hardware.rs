@@ -132,3 +132,14 @@ async fn what_the_host_does_not_have_is_refused_with_what_is_possible() {
     let vm = show(&host, "db02").await;
     assert_eq!((vm.memory_mib, vm.next_size, vm.start_order), (96, None, 7), "it is off");
 }
+
+#[tokio::test]
+async fn a_new_pool_master_refuses_too_much_memory_at_the_first_command() {
+    let mut host = host_with_vm(false).await;
+    let has_mib = host.local().ask(ListHosts {}).await.unwrap()[0].memory_mib;
+    host.restart();
+    host.finds_pool_master().await;
+    let too_much = VmChange { memory_mib: Some(u32::try_from(has_mib + 1).unwrap()), ..VmChange::default() };
+    let possible = format!("give at most {has_mib} MiB");
+    is_code(&refusal(host.local().ask(change(too_much)).await), ErrorCode::Refused, &possible);
+}

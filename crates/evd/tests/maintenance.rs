@@ -18,12 +18,7 @@ async fn stage(host: &Host) -> Option<MaintenanceStage> {
 /// Takes the only host of a pool out of service. The number of the job.
 async fn take_out(host: &Host, purpose: MaintenancePurpose) -> u64 {
     let how = MaintenanceBegin { purpose, ..MaintenanceBegin::default() };
-    // The pool master first has to hear how the host is.
-    let begin = async || {
-        let request = BeginMaintenance { host: host.name.clone(), how: how.clone() };
-        host.local().ask(request).await.ok()?.job
-    };
-    let job = eventually("the host to leave service", begin).await;
+    let job = host.local().ask(BeginMaintenance { host: host.name.clone(), how }).await.unwrap().job.unwrap();
     eventually("the host to be empty", async || stage(host).await.filter(|stage| *stage == MaintenanceStage::Out))
         .await;
     job
@@ -54,6 +49,15 @@ async fn a_host_that_is_out_of_service_gets_no_vms_until_it_is_back() {
     is_back(&host).await;
     host.local().ask(create()).await.unwrap();
     is_code(&refusal(host.local().ask(end()).await), ErrorCode::Refused, "in service already");
+}
+
+#[tokio::test]
+async fn a_new_pool_master_takes_a_host_out_of_service_at_the_first_command() {
+    let mut host = Host::start(1);
+    host.create_pool().await;
+    host.restart();
+    host.finds_pool_master().await;
+    take_out(&host, MaintenancePurpose::Maintenance).await;
 }
 
 #[tokio::test]

@@ -19,8 +19,8 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
 use ev_api::ApiError;
-use ev_api::route::{Nothing, Route, Row};
-use ev_core::access::Caller;
+use ev_api::route::{AnsweredBy, Nothing, Route, Row, Verb};
+use ev_core::access::{Action, Caller};
 use ev_core::pool::Refusal;
 use futures::future::BoxFuture;
 use http_body_util::Limited;
@@ -34,8 +34,8 @@ use super::{Door, master, once};
 use crate::app::App;
 use crate::errors::internal;
 use crate::ops::Call;
-use crate::pool::refusals;
 use crate::pool::secrets::hash;
+use crate::pool::{host_status, refusals};
 
 /// Routes that are being bound.
 #[derive(Default)]
@@ -130,6 +130,9 @@ impl Bound {
                 let name = once.map(|once| hash(&format!("{once} {:?} {} {named}", known.by, row.path)));
                 let answer = async {
                     let call = call(Arc::clone(&app), known, name.clone())?;
+                    if decides_by_hosts(row) {
+                        host_status::ask_unknown(&app, &call.member).await;
+                    }
                     begin(call, Asked::receive(key, request, self.takes_json).await?)?.await
                 };
                 match &name {
@@ -150,6 +153,12 @@ impl Bound {
         audit::note(&app, row, &named, &who, json.as_ref().map(|_| ()));
         Ok(([(header::CONTENT_TYPE, "application/json")], json?).into_response())
     }
+}
+
+/// Whether a route is a person's change or plan, which the pool master checks against what the hosts have.
+fn decides_by_hosts(row: &Row) -> bool {
+    let is_of_person = matches!(row.action, Action::See | Action::Operate | Action::Administer);
+    row.by == AnsweredBy::Master && row.verb != Verb::Get && is_of_person
 }
 
 /// A request whose caller may make it.

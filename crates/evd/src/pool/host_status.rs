@@ -1,14 +1,48 @@
-//! What this host's daemon says of its host.
+//! What a daemon says of its host, and how the pool master gets it.
 
 use std::path::Path;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
 
 use ev_core::availability::master::Storage;
+use ev_core::pool::Member as PoolMember;
+use ev_vm::accelerator::TRIAL_TIME_MAX;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use super::member::Member;
 use super::reports::{Heard, HostStatus};
 use crate::app::App;
+use crate::between_hosts::ShowStatus;
 use crate::host::{clock, facts, guest_support};
+use crate::remote;
+
+/// How long a command waits for a host's first status. A daemon that has just started may first try KVM twice.
+const FIRST_WAIT: Duration = TRIAL_TIME_MAX.saturating_mul(2).saturating_add(Duration::from_secs(2));
+
+/// Asks these hosts, and notes their answers. Each other host has `limit` for it.
+pub async fn ask(app: &Arc<App>, member: &Arc<Member>, hosts: Vec<PoolMember>, limit: Duration) {
+    let mut asked = JoinSet::new();
+    for host in hosts {
+        let (app, member) = (Arc::clone(app), Arc::clone(member));
+        asked.spawn(async move {
+            if host.id == member.host {
+                member.live.host(host.id, here(&app, &member).await);
+            } else if let Ok(Ok(status)) = timeout(limit, remote::ask(&member, &host, ShowStatus {})).await {
+                member.live.host(host.id, status);
+            }
+        });
+    }
+    while asked.join_next().await.is_some() {}
+}
+
+/// Asks the hosts that can be reached and whose status is unknown, as it is after an election and after a host's start. Without it, a
+/// command would skip its checks of these hosts, or take them for silent.
+pub async fn ask_unknown(app: &Arc<App>, member: &Arc<Member>) {
+    let is_due = |host: &&PoolMember| member.live.status_of(host.id).is_none() && member.is_within_reach(host.id);
+    let hosts = member.state().hosts().filter(is_due).cloned().collect();
+    let _ = timeout(FIRST_WAIT, ask(app, member, hosts, FIRST_WAIT)).await;
+}
 
 /// Of this host, now.
 pub async fn here(app: &App, member: &Member) -> HostStatus {

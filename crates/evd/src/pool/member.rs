@@ -16,7 +16,7 @@ use ev_wire::transport::{PeerClient, PeerServer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::heartbeats::{Ear, HeartKeys};
+use super::heartbeats::{Ear, HeartKeys, SILENCE};
 
 use super::looked::Looked;
 use super::master::MasterHandle;
@@ -184,6 +184,12 @@ impl Member {
         let detection = Duration::from_millis(self.state().settings.detection_ms);
         let now = clock::now();
         host == self.host || self.ear.last().iter().any(|((from, _), at)| *from == host && now.since(*at) < detection)
+    }
+
+    /// Whether this host hears the other one on the management network, where its API is.
+    #[must_use]
+    pub fn is_within_reach(&self, host: HostId) -> bool {
+        host == self.host || self.ear.last().get(&(host, 0)).is_some_and(|at| clock::now().since(*at) < SILENCE)
     }
 
     /// When another host last showed life: by a heartbeat on any path, or by asking whether both have the same history.

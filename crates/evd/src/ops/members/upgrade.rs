@@ -68,9 +68,13 @@ pub async fn offer_here(update: bool) -> Result<Offer, ApiError> {
 }
 
 async fn ask(call: &Call, host: &PoolMember, update: bool) -> Result<(HostId, (Software, Offer)), ApiError> {
-    let Some(software) = call.member.live.status_of(host.id).and_then(|status| status.software) else {
+    let Some(status) = call.member.live.status_of(host.id) else {
         let text = format!("{} does not answer, so the pool can't be upgraded", host.name);
         return refuse(ErrorCode::Refused, text, "start it, or look at it again in a few seconds (ev host-list)");
+    };
+    let Some(software) = status.software else {
+        let text = format!("{} has not reported its versions yet, so the pool can't be upgraded", host.name);
+        return refuse(ErrorCode::Refused, text, "try again in a few seconds");
     };
     let is_here = host.id == call.member.host;
     let offer = if is_here {

@@ -1,7 +1,6 @@
 //! VMs: made, listed, shown, deleted, told to run or stop.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use ev_api::history::{HistoryPart, HistoryView};
 use ev_api::vm::{CreatedVm, DesiredChange, DesiredState, DiskView, Done, VmCreate, VmView};
@@ -14,16 +13,12 @@ use ev_core::vm::{Desired, FIRMWARE_DISK_PLACE, Level, Vm};
 use uuid::Uuid;
 
 use super::{firmware, labels, last_host, new_disks, new_vm};
-use crate::between_hosts::ShowStatus;
 use crate::errors::refuse;
 use crate::ops::disks::own_disks::{self, Outdated};
 use crate::ops::protection::{placement, reserve};
 use crate::ops::transfer::images;
 use crate::ops::{Call, jobs, resolve, view};
 use crate::pool::member::Member;
-
-/// Longest wait for a host that has not reported its memory yet.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn list(call: &Call) -> Result<Vec<VmView>, ApiError> {
     let member = &call.member;
@@ -86,15 +81,8 @@ pub async fn create(call: &Call, request: VmCreate) -> Result<CreatedVm, ApiErro
         Some(name) => resolve::host(&state, name)?.clone(),
         None => placement::home(member, &state)?.clone(),
     };
-    let status = match member.live.status_of(home.id) {
-        None if member.is_online(home.id) => {
-            let asked = tokio::time::timeout(STATUS_TIMEOUT, crate::remote::ask(member, &home, ShowStatus {}));
-            asked.await.ok().and_then(Result::ok)
-        }
-        known => known,
-    };
     // Other VMs may be off when this one runs.
-    if let Some(status) = status {
+    if let Some(status) = member.live.status_of(home.id) {
         new_vm::check_fits(request.memory_mib, &home.name, status.memory_mib, status.memory_mib)?;
     }
     let id = VmId(Uuid::new_v4());
