@@ -284,6 +284,9 @@ impl Am {
         if !is_one || !matches!(self.part, Part::Idle) {
             return;
         }
+        // The trial of KVM takes seconds where it fails. It runs while the guest starts, so that the first session does not wait for it.
+        let (qemu, user) = (self.qemu.clone(), crate::config::qemu_user(&self.config));
+        tokio::spawn(async move { qemu.accelerator(&user).await });
         let spec = WaitingSpec {
             qemu: self.qemu.clone(),
             make_spec: self.make_spec(),

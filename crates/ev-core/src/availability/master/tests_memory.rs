@@ -262,6 +262,21 @@ fn memory_that_no_other_host_holds_for_long_is_an_alert_with_the_reason() {
 }
 
 #[test]
+fn the_time_without_held_memory_counts_from_when_the_guest_runs() {
+    let mut bench = held();
+    bench.commit((1, AuthorityChange::Start { host: H1, clean: true }));
+    bench.commit((1, AuthorityChange::ReplicaGood { disk: disk_id(1, 0), host: H2 }));
+    let since = since(&bench.state, 1);
+    for guest in [GuestState::Starting { since }, GuestState::Running { since }] {
+        bench.reporting = vec![(1, guest)];
+        assert_eq!(bench.pass(9_000), []);
+        assert_eq!(simplex(&mut bench), None);
+    }
+    assert_eq!(bench.pass(2_000), []);
+    assert!(simplex(&mut bench).is_some());
+}
+
+#[test]
 fn a_short_gap_after_a_start_and_a_guest_that_is_off_are_no_alerts() {
     let mut bench = held();
     let Power::On { .. } = bench.state.record(1).power else { panic!("it is on") };

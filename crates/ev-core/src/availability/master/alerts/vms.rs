@@ -62,7 +62,10 @@ impl Vms {
 
     pub(super) fn note_lacking_memory(&mut self, view: View<'_>) {
         let lacks = |vm: &&Vm| {
-            let runs = matches!(vm.authority.power, Power::On { .. });
+            let report = vm.authority.active.and_then(|host| view.reports.last(vm.id, host));
+            let starts = report
+                .is_some_and(|(_, report)| matches!(report.guest, GuestState::Absent | GuestState::Starting { .. }));
+            let runs = matches!(vm.authority.power, Power::On { .. }) && !starts;
             vm.level == Level::System && runs && vm.authority.memory.is_none()
         };
         let since = |id| self.without_memory_since.get(&id).copied().unwrap_or(view.now);
