@@ -44,10 +44,17 @@ impl Coordinator {
             if !self.local.is_stored() {
                 return;
             }
-        } else if next.good.partner && !next.good.local && !self.partner.tracks_for_us() {
+        } else if next.good.partner && !next.good.local && !self.partner.tracks_for_us() && !self.is_back_under(next) {
             return;
         }
         self.put_in_effect(next, out);
+    }
+
+    /// Whether this host's replica has everything again, and `next` only makes the proposal of that void. Then it must be proposed
+    /// anew, also if the partner is gone or has lost writes.
+    fn is_back_under(&self, next: Record) -> bool {
+        self.own.is_ready()
+            && self.record.is_some_and(|record| (record.partner, record.good) == (next.partner, next.good))
     }
 
     fn put_in_effect(&mut self, next: Record, out: &mut Vec<Action>) {

@@ -73,3 +73,29 @@ fn a_replica_that_was_just_copied_answers_a_read_that_the_partner_fails() {
     let seen = bench.step(Input::Received(Message::Ack { op: GUEST, outcome: Outcome::Failed }));
     assert_eq!(seen, [Action::Local { op: GUEST, io: LocalIo::Read { extent: WRITE.extent } }]);
 }
+
+#[test]
+fn a_replica_that_was_just_copied_is_proposed_under_each_newer_record_also_without_the_partner() {
+    for partner_restarts in [false, true] {
+        let mut bench = just_copied();
+        bench.step(Input::Write { op: GUEST, write: WRITE });
+        bench.step(Input::LocalDone { op: GUEST, ok: true });
+        bench.partner_answers(GUEST);
+        bench.step(Input::LinkDown);
+        if partner_restarts {
+            bench.greet(8, 3);
+        }
+        // A move or a change of level has come before the proposal, and made it void.
+        let seen = record(&mut bench, 4, false);
+        assert!(seen.contains(&Action::Wish(Wish::ReplicaGood { host: HERE, seen: Generation(4) })), "{seen:?}");
+
+        bench.now = bench.now.after(Duration::from_secs(2));
+        let seen = record(&mut bench, 5, true);
+        assert!(seen.contains(&Action::Wish(Wish::ReplicaLost { host: THERE, seen: Generation(5) })), "{seen:?}");
+        bench.record(6, false);
+        let flush = OpId(2);
+        let seen = bench.step(Input::Flush { op: flush });
+        complete(&mut bench, seen);
+        assert!(bench.acknowledged(flush), "{:?}", bench.done);
+    }
+}
