@@ -2,7 +2,7 @@
 //! what happens in it, `EVENKEEL_SCHEDULES=n` runs so many.
 
 use ev_core::forecast::Fate;
-use ev_sim::joint::{Summary, forecast, run};
+use ev_sim::joint::{Summary, forecast, run, run_with_late_losses};
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules};
 
 #[test]
@@ -49,4 +49,13 @@ fn no_forecast_for_a_failed_storage_promises_too_much() {
 #[test]
 fn a_guest_continues_if_its_disk_fails_before_its_host_knows_that_it_is_protected() {
     assert_eq!(forecast(1_798_719_190_000_859), Some(Fate::Continues));
+}
+
+#[test]
+fn nothing_that_was_seen_is_lost_if_the_active_replica_is_dropped_as_a_session_begins() {
+    let mut total = Summary::default();
+    let schedules = schedules(1_000);
+    for_each_seed(schedules, |seed| total.add(run_with_late_losses(seed)));
+    eprintln!("{total:?}");
+    assert!(!all_are_run() || total.ahead_of_last > schedules, "the first checkpoint seldom comes before the record");
 }

@@ -5,7 +5,7 @@
 
 use ev_sim::mirror::{
     Cut, Summary, run, run_on_hanging_storage, run_on_rotten_storage, run_protected_with_cut, run_with_aimed_faults,
-    run_with_cut, run_with_snapshots,
+    run_with_cut, run_with_snapshots, run_with_unrelated_records,
 };
 use ev_sim::schedules::{all_are_run, for_each_seed, schedules, seeds};
 
@@ -43,6 +43,11 @@ fn what_was_acknowledged_is_never_lost_and_both_replicas_meet_again() {
 }
 
 #[test]
+fn a_session_begins_after_the_record_has_dropped_the_active_replica() {
+    assert_eq!(run(1_799_117_374_005_757).behind, 1);
+}
+
+#[test]
 fn a_repair_of_rotten_storage_never_replaces_what_the_guest_wrote_later() {
     let mut total = Summary::default();
     let schedules = schedules(32_000);
@@ -69,6 +74,15 @@ fn no_write_is_lost_by_faults_at_the_beginning_or_the_end_of_a_copy() {
     for_each_seed(schedules, |seed| total.add(run_with_aimed_faults(seed)));
     eprintln!("{total:?}");
     assert!(!all_are_run() || total.came_home > schedules / 8, "too few replicas of the active host return");
+}
+
+#[test]
+fn records_that_change_nothing_for_a_disk_lose_no_write_and_stop_no_guest() {
+    let mut total = Summary::default();
+    let schedules = schedules(8_000);
+    for_each_seed(schedules, |seed| total.add(run_with_unrelated_records(seed)));
+    eprintln!("{total:?}");
+    assert!(!all_are_run() || total.came_home > schedules / 50, "too few replicas of the active host return");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Storage that fails and is repaired, or runs full and has room again, and what `ev-am` does about it.
 
 use ev_core::availability::keeper::Event;
+use ev_core::checkpoint::{Phase, Primary};
 use ev_core::mirror::OpId;
 use ev_core::report::{DiskReport, ReplicaState};
 
@@ -38,6 +39,26 @@ impl World {
     pub(super) fn make_room(&mut self, index: usize) {
         if std::mem::take(&mut self.nodes[index].storage.disk.full) {
             self.trace(|| format!("the disk of host {index} has room"));
+        }
+    }
+
+    /// The storage has hung or been full for long enough, and works again as soon as the disk has asked to drop its replica. So the first
+    /// checkpoint can come before the record does.
+    pub(super) fn lose_own_replica_late(&mut self) {
+        if self.is_faultless {
+            return;
+        }
+        for index in 0..2 {
+            let node = &self.nodes[index];
+            let (host, engine) = (node.id, node.storage.process.as_ref().and_then(Process::coordinator));
+            let (Some(am), Some(engine)) = (&node.am, engine) else { continue };
+            let is_filling = am.primary.as_ref().map(Primary::phase) == Some(Phase::Filling);
+            if engine.ahead().is_some() {
+                let record = &self.vm().authority;
+                self.summary.ahead_of_last += u64::from(record.active == Some(host) && !record.holds_all_good(host));
+            } else if is_filling && self.rng.per_mille(50) {
+                self.keep(index, Event::ReplicaLost { disk: DISK, host });
+            }
         }
     }
 

@@ -33,4 +33,4 @@ mod standby;
 mod world;
 
 pub use forecast::forecast;
-pub use run::{Summary, run};
+pub use run::{Summary, run, run_with_late_losses};

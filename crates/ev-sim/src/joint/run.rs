@@ -42,6 +42,8 @@ pub struct Summary {
     pub released: u64,
     /// Guests that their new host refused.
     pub not_loaded: u64,
+    /// Steps in which a guest was answered ahead of the only good replica.
+    pub ahead_of_last: u64,
 }
 
 impl Summary {
@@ -59,6 +61,7 @@ impl Summary {
         self.handed_over += other.handed_over;
         self.released += other.released;
         self.not_loaded += other.not_loaded;
+        self.ahead_of_last += other.ahead_of_last;
     }
 }
 
@@ -68,11 +71,25 @@ impl Summary {
 /// When something does not hold: the message says what, and at which time.
 #[must_use]
 pub fn run(seed: u64) -> Summary {
+    run_with(seed, |_| {})
+}
+
+/// Like [`run`], and the active host asks to drop its own replica just before a session's first checkpoint.
+///
+/// # Panics
+/// As [`run`] does.
+#[must_use]
+pub fn run_with_late_losses(seed: u64) -> Summary {
+    run_with(seed, World::lose_own_replica_late)
+}
+
+fn run_with(seed: u64, besides: impl Fn(&mut World)) -> Summary {
     let mut world = World::new(seed);
     let faulty = world.rng.within(0..16);
     while world.now_ms < FAULTS_MS + CALM_MS {
         if world.now_ms < FAULTS_MS {
             world.faults(faulty);
+            besides(&mut world);
         } else {
             world.heal();
         }

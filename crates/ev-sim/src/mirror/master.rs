@@ -46,6 +46,13 @@ impl World {
         self.tell(|| format!("record {}: {wish:?}", self.generation));
     }
 
+    /// A move, a change of level or another disk raises the generation, most often while a proposal is under way. That makes it void.
+    pub fn renew_record_now_and_then(&mut self) {
+        if self.guest_runs && self.rng.per_mille(if self.wishes.is_empty() { 1 } else { 20 }) {
+            self.next_generation("nothing new for this disk");
+        }
+    }
+
     /// The only good replica lost writes that the guest knows of. The coordinator that told the guest of them ends it when the replica
     /// comes back. A later process does not know of them: what then happens to the guest is not promised, so it ends here.
     pub fn end_guest_that_nobody_knows(&mut self) {

@@ -191,19 +191,23 @@ impl World {
             self.memory = true;
             self.next_generation("the standby holds the memory");
         }
-        if let Some(seen) = self.standby_lost.pop()
-            && seen == self.generation
-            && both
-            && !self.continuing
-        {
+        if self.standby_lost.pop() != Some(self.generation) || self.continuing {
+            return;
+        }
+        if both {
             self.good = BTreeSet::from([self.active]);
             self.memory = false;
             self.standby_is_out();
             self.next_generation("the standby is lost");
+        } else if self.ahead.is_some() && self.guest_runs {
+            // Only the standby's replica is good, and it was written ahead of. So the keeper ends the guest.
+            self.guest_runs = false;
+            self.closing = None;
+            self.start_guest();
         }
     }
 
-    fn next_generation(&mut self, why: &str) {
+    pub fn next_generation(&mut self, why: &str) {
         self.generation = Generation(self.generation.0 + 1);
         self.tell(|| format!("record {}: {why}", self.generation));
     }

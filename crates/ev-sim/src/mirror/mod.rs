@@ -39,6 +39,6 @@ mod world;
 pub use hanging::run_on_hanging_storage;
 pub use run::{
     Cut, run, run_on_growing_disk, run_on_rotten_storage, run_protected_with_cut, run_with_aimed_faults, run_with_cut,
-    run_with_snapshots,
+    run_with_snapshots, run_with_unrelated_records,
 };
 pub use summary::Summary;

@@ -213,12 +213,13 @@ impl World {
         protector.marked = protector.marked.next();
         let (session, epoch) = (protector.session, protector.marked);
         self.tell(|| format!("host {place} marks epoch {epoch}"));
-        // An older proposal may have taken the standby out of the record, and this host does not know it yet.
-        if epoch == Epoch::FIRST && self.good.len() == 2 {
+        // An older proposal may have taken either replica out of the record, and this host does not know it yet.
+        if epoch == Epoch::FIRST && self.good.contains(&super::world::HOSTS[1 - place]) {
             let (standby, checkpoints) = (1 - place, BTreeMap::new());
             let ahead = Ahead { standby, session, together: at, seen: at, confirmed: Epoch::NONE, checkpoints };
             self.ahead = Some(ahead);
-            // The keeper waits until what an earlier process has asked for is void, before its guest is protected.
+            // The keeper waits until what an earlier process has asked for is void, before its guest is protected. The joint
+            // simulation also commits such a wish of this process after the mark.
             self.wishes.retain(|wish| !matches!(wish, Wish::ReplicaLost { host, .. } if place == self::place(*host)));
         }
         let oracle = self.oracle.clone();

@@ -425,7 +425,23 @@ const AIMED_REPAIR_PER_MILLE: u64 = 100;
 /// When a rule is broken.
 #[must_use]
 pub fn run_with_aimed_faults(seed: u64) -> Summary {
-    let mut world = World::new(seed, false);
+    aim(World::new(seed, false), |_| {})
+}
+
+/// Runs the schedule of `seed` while records come that change nothing for the disk. Every second one has aimed faults.
+///
+/// # Panics
+/// When a rule is broken.
+#[must_use]
+pub fn run_with_unrelated_records(seed: u64) -> Summary {
+    if seed.is_multiple_of(2) {
+        aim(World::new(seed, false), World::renew_record_now_and_then)
+    } else {
+        storm(World::new(seed, seed % 16 == 15), seed / 2, World::renew_record_now_and_then)
+    }
+}
+
+fn aim(mut world: World, besides: impl Fn(&mut World)) -> Summary {
     for _ in 0..AIMED_STEPS {
         let is_changing = world.link.as_ref().is_some_and(super::link::Link::changes_history);
         let weather = if is_changing { DURING_CHANGE } else { BETWEEN_CHANGES };
@@ -435,6 +451,7 @@ pub fn run_with_aimed_faults(seed: u64) -> Summary {
         world.faults(weather);
         world.delays(weather);
         world.event(weather);
+        besides(&mut world);
         world.check_same();
     }
     world.must_end_well()
