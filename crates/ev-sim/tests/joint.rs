@@ -59,3 +59,8 @@ fn nothing_that_was_seen_is_lost_if_the_active_replica_is_dropped_as_a_session_b
     eprintln!("{total:?}");
     assert!(!all_are_run() || total.ahead_of_last > schedules, "the first checkpoint seldom comes before the record");
 }
+
+#[test]
+fn a_disk_that_is_opened_again_knows_the_partner_that_a_copy_has_brought_in_step() {
+    _ = run_with_late_losses(31_004_326);
+}

@@ -295,10 +295,13 @@ impl Coordinator {
     pub(super) fn note_reliance(&mut self) {
         if self.record.is_some() && !self.partner_alone_is_good() {
             self.relied_on = None;
-        } else if self.served
-            && let Expected::Instance(instance) = self.partner.expected
-        {
-            self.relied_on = Some(instance);
+        } else if self.served {
+            match self.partner.expected {
+                Expected::Instance(instance) => self.relied_on = Some(instance),
+                // No partner has this replica's own number. So the next process takes none either.
+                Expected::Nothing => self.relied_on = Some(self.local.instance()),
+                Expected::Clean => {}
+            }
         }
     }
 

@@ -98,7 +98,10 @@ impl Coordinator {
             }
             // One that takes part all the same is in step, or being copied to; it needs no second copy.
             if !self.partner.takes_part() {
-                self.partner.expected = Expected::Nothing;
+                // A copy that is being prepared goes on, and to the same instance.
+                if !matches!(self.partner.link, Link::Preparing(_)) {
+                    self.partner.expected = Expected::Nothing;
+                }
                 self.local.log.intent_is_out_of_sync();
             }
         }

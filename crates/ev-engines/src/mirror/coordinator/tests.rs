@@ -5,6 +5,7 @@ mod compare;
 mod hold;
 mod own;
 mod patience;
+mod reliance;
 mod room;
 
 use ev_types::ids::MemberId;
