@@ -64,3 +64,8 @@ fn nothing_that_was_seen_is_lost_if_the_active_replica_is_dropped_as_a_session_b
 fn a_disk_that_is_opened_again_knows_the_partner_that_a_copy_has_brought_in_step() {
     _ = run_with_late_losses(31_004_326);
 }
+
+#[test]
+fn a_standby_whose_storage_fails_during_the_takeover_keeps_all_flushed_writes() {
+    _ = run_with_late_losses(32_033_017);
+}

@@ -30,3 +30,8 @@ fn the_state_of_a_cancelled_start_expires() {
 fn a_damaged_state_is_no_base_for_the_way_back() {
     run(385, &mut Summary::default());
 }
+
+#[test]
+fn the_site_that_gave_way_starts_the_vm_if_each_state_of_the_other_is_damaged() {
+    run(31_001_081, &mut Summary::default());
+}

@@ -71,6 +71,10 @@ impl World {
     }
 
     pub(super) fn epochs_lost(&mut self, index: usize, session: Session) {
+        // A storage that fails can't take the unflushed writes that were held back for it.
+        if self.nodes[index].storage.disk.failed {
+            self.nodes[index].lost_ms = self.now_ms;
+        }
         if self.waiting(index).is_some_and(|waiting| waiting.session == Some(session)) {
             self.tell_standby(index, StandbyEvent::Failed);
         }

@@ -18,7 +18,7 @@ impl World {
             }
             120..130 => _ = self.commit(site, Command::VmDesire { id: VM, desired: Desired::Running }),
             130 => self.give_way(site),
-            131..135 if self.may_declare => self.seize(site),
+            131..135 if self.may_declare => _ = self.seize(site),
             135..145 if conflicts_with(&self.sites[site].state, OTHER, VM) => self.give_way(site),
             145..150 if !self.owns(site) => self.try_to_revert(site),
             150..155 if !self.may_declare => _ = self.change_vm(site, CustodyChange::CompareAll),
@@ -41,10 +41,13 @@ impl World {
         self.change_vm(site, CustodyChange::Yield);
     }
 
-    fn seize(&mut self, site: usize) {
+    /// Returns whether the site has accepted it.
+    fn seize(&mut self, site: usize) -> bool {
         self.is_declared = true;
         let from = self.sites[site].state.newest_received(VM).map(|(newest, _)| newest.id);
-        self.sum.seized += u64::from(self.change_vm(site, CustodyChange::Seize { from }));
+        let is_accepted = self.change_vm(site, CustodyChange::Seize { from });
+        self.sum.seized += u64::from(is_accepted);
+        is_accepted
     }
 
     /// Ends a conflict, or a time without any owner. Returns the site that keeps the VM.
@@ -58,10 +61,8 @@ impl World {
                 self.sum.conflicts += 1;
                 self.pick()
             }
-            (false, false) => {
-                self.seize(0);
-                0
-            }
+            // Each state of the first site may be damaged.
+            (false, false) => (0..2).find(|site| self.seize(*site)).expect("no site can start the VM"),
             (_, is_second) => usize::from(is_second),
         };
         if self.is_declared {
