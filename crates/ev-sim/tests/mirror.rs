@@ -44,7 +44,9 @@ fn what_was_acknowledged_is_never_lost_and_both_replicas_meet_again() {
 
 #[test]
 fn a_session_begins_after_the_record_has_dropped_the_active_replica() {
-    assert_eq!(run(1_799_117_374_005_757).behind, 1);
+    for seed in [1_799_117_374_005_757, 41_102_182] {
+        assert_eq!(run(seed).behind, 1);
+    }
 }
 
 #[test]

@@ -191,15 +191,13 @@ impl World {
             self.memory = true;
             self.next_generation("the standby holds the memory");
         }
-        if self.standby_lost.pop() != Some(self.generation) || self.continuing {
-            return;
-        }
-        if both {
+        let Some(seen) = self.standby_lost.pop().filter(|_| !self.continuing) else { return };
+        if both && seen == self.generation {
             self.good = BTreeSet::from([self.active]);
             self.memory = false;
             self.standby_is_out();
             self.next_generation("the standby is lost");
-        } else if self.ahead.is_some() && self.guest_runs {
+        } else if !both && self.ahead.is_some() && self.guest_runs {
             // Only the standby's replica is good, and it was written ahead of. So the keeper ends the guest.
             self.guest_runs = false;
             self.closing = None;
