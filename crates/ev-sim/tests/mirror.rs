@@ -50,6 +50,11 @@ fn a_session_begins_after_the_record_has_dropped_the_active_replica() {
 }
 
 #[test]
+fn a_slow_read_need_not_see_a_write_that_was_asked_for_after_it() {
+    _ = run(51_959_002);
+}
+
+#[test]
 fn a_repair_of_rotten_storage_never_replaces_what_the_guest_wrote_later() {
     let mut total = Summary::default();
     let schedules = schedules(32_000);

@@ -111,7 +111,8 @@ impl World {
 
     fn flushed(&mut self, asked: u64) {
         self.oracle.flushed(asked, self.now);
-        if !self.may_be_behind() {
+        let is_reading = self.guest.values().any(|guest| matches!(guest.asked, Asked::Read { .. }));
+        if !self.may_be_behind() && !is_reading {
             self.oracle.forget_superseded();
         }
     }
@@ -124,7 +125,7 @@ impl World {
         let data = data.expect("an answered read has its data");
         for (sector, value) in sectors(extent).zip(data) {
             assert!(
-                self.oracle.allows(sector, value, Loss::None),
+                self.oracle.allows_read(sector, value, guest.at),
                 "a read of sector {sector} on host {place} gives {value}: {}",
                 self.oracle.explain(sector)
             );

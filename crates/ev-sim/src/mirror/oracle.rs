@@ -142,6 +142,13 @@ impl Oracle {
         all.iter().any(|written| written.value == value && !superseded(written, all, counts))
     }
 
+    /// Whether a read that was asked for at `asked` may give `value`. It need not see a write that was acknowledged later.
+    pub fn allows_read(&self, sector: usize, value: Sector, asked: u64) -> bool {
+        let counts = |other: &Written| other.acknowledged.is_some_and(|at| at <= asked);
+        let all = &self.sectors[sector];
+        all.iter().any(|written| written.value == value && !superseded(written, all, counts))
+    }
+
     pub fn explain(&self, sector: usize) -> String {
         format!("{:?}", self.sectors[sector])
     }
