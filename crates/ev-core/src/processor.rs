@@ -6,6 +6,7 @@
 mod tests;
 
 use std::collections::BTreeSet;
+use std::ops::Bound::{Included, Unbounded};
 
 use ev_types::processor::{DISPENSABLE, Parts};
 pub use ev_types::processor::{MISSING_MAX, Offer, is_exact};
@@ -84,16 +85,31 @@ pub fn hosts_for<'a>(state: &'a PoolState, vm: Option<&Vm>) -> Vec<&'a Member> {
     if own.len() >= 2 { own } else { state.hosts().collect() }
 }
 
-/// The versioned models that all of these hosts can show, each with the dispensable features that must be removed for that.
-fn runnable<'a>(offers: &[(&str, &'a Offer)]) -> Vec<(&'a str, String)> {
-    let names = offers.first().into_iter().flat_map(|(_, offer)| offer.models.keys());
-    let without_dispensable = |name: &'a String| {
-        let missing = offers.iter().map(|(_, offer)| offer.models.get(name)).collect::<Option<Vec<_>>>()?;
-        let missing: BTreeSet<&str> = missing.into_iter().flatten().map(String::as_str).collect();
-        let removed = missing.iter().map(|feature| DISPENSABLE.contains(feature).then(|| format!(",-{feature}")));
-        Some((name.as_str(), removed.collect::<Option<String>>()?))
-    };
-    names.filter(|name| version_of(name).1.is_some()).filter_map(without_dispensable).collect()
+/// The model without the dispensable features that one of these hosts lacks. `None`: a host can't show it even so.
+fn runnable(name: &str, offers: &[(&str, &Offer)]) -> Option<String> {
+    let mut removed: BTreeSet<&str> = BTreeSet::new();
+    for (_, offer) in offers {
+        for feature in offer.models.get(name)? {
+            removed.insert(DISPENSABLE.iter().find(|dispensable| *dispensable == feature)?);
+        }
+    }
+    Some(removed.into_iter().fold(name.to_owned(), |model, feature| model + ",-" + feature))
+}
+
+/// The versioned models of the first host, in the order of their names, beginning at `first`.
+fn versioned<'a>(offers: &[(&str, &'a Offer)], first: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    let models = offers.first().map(|(_, offer)| offer.models.range::<str, _>((Included(first), Unbounded)));
+    models.into_iter().flatten().map(|(name, _)| name.as_str()).filter(|name| version_of(name).1.is_some())
+}
+
+/// The newest version of a family that all of these hosts can show.
+///
+/// Each view of each VM asks for this, several times a second. So it leaves the other families alone.
+fn newest(family: &str, offers: &[(&str, &Offer)]) -> Option<String> {
+    let similar = versioned(offers, family).take_while(|name| name.starts_with(family));
+    let mut names: Vec<&str> = similar.filter(|name| version_of(name).0 == family).collect();
+    names.sort_by_key(|name| version_of(name).1);
+    names.into_iter().rev().find_map(|name| runnable(name, offers))
 }
 
 /// The best versioned model that all of these hosts can show.
@@ -110,11 +126,7 @@ pub fn best(hosts: &[&Member]) -> Result<String, ModelError> {
     } else {
         (&[], &COMMON_CONTROLS)
     };
-    let runnable = runnable(&offers);
-    let newest = |family: &&str| {
-        let versions = runnable.iter().filter(|(name, _)| version_of(name).0 == *family);
-        versions.max_by_key(|(name, _)| version_of(name).1).map(|(name, removed)| format!("{name}{removed}"))
-    };
+    let newest = |family: &&str| newest(family, &offers);
     let (name, instructions): (String, &[&str]) = match families.iter().find_map(newest) {
         Some(name) => (name, &[]),
         None => (OLDER.iter().find_map(newest).unwrap_or_else(|| "qemu64-v1".to_owned()), &INSTRUCTIONS),
@@ -178,8 +190,8 @@ fn signed(part: &str) -> Option<(char, String)> {
 fn check(model: &str, host: &str, offer: &Offer, offers: &[(&str, &Offer)]) -> Result<(), ModelError> {
     let Parts { name, removed, .. } = Parts::of(model);
     let start = name.chars().take(4).collect::<String>().to_ascii_lowercase();
-    let similar = runnable(offers).into_iter().filter(|(other, _)| other.to_ascii_lowercase().starts_with(&start));
-    let similar = similar.map(|(other, removed)| format!("{other}{removed}")).collect();
+    let similar = versioned(offers, "").filter(|other| other.to_ascii_lowercase().starts_with(&start));
+    let similar = similar.filter_map(|other| runnable(other, offers)).collect();
     let (host, name) = (host.to_owned(), name.to_owned());
     let Some(missing) = offer.lacks(model) else { return Err(ModelError::Unknown { host, name, similar }) };
     if !missing.is_empty() {

@@ -70,6 +70,13 @@ fn a_new_vm_gets_the_newest_model_and_the_controls_that_all_hosts_have() {
 }
 
 #[test]
+fn an_older_version_is_chosen_if_one_host_lacks_the_newest() {
+    let mut state = pool("GenuineIntel", [SKYLAKE; 2]);
+    host(&mut state, H2).cpu.offer.as_mut().unwrap().models.remove("Skylake-Server-v10");
+    assert_eq!(best(&hosts_for(&state, None)).unwrap(), "Skylake-Server-v3,+pcid,+spec-ctrl,+md-clear");
+}
+
+#[test]
 fn no_model_is_chosen_while_a_host_has_not_reported() {
     let mut state = pool("GenuineIntel", [SKYLAKE; 2]);
     host(&mut state, H2).cpu.offer = None;
