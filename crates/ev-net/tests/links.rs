@@ -7,6 +7,7 @@ use std::process::Command;
 use ev_net::{LinkState, LinkWatch, Links, LinksError, Tap, TapError};
 use ev_types::ids::MacAddress;
 
+use crate::support::place::until_forwarding;
 use crate::support::{in_namespace, ip, patience};
 
 const MAC: MacAddress = MacAddress([0x52, 0x54, 0, 0, 0, 1]);
@@ -47,13 +48,19 @@ fn a_bridge_forgets_only_one_learned_address() {
     in_namespace(|| async {
         let links = Links::open().unwrap();
         let entries = [("learned", "dynamic"), ("other", "dynamic"), ("set", "static")];
-        let bridge = |words: String| Command::new("bridge").args(words.split(' ')).output().unwrap().stdout;
+        let bridge = |words: String| {
+            let output = Command::new("bridge").args(words.split(' ')).output().unwrap();
+            assert!(output.status.success(), "bridge {words}: {}", String::from_utf8_lossy(&output.stderr));
+            output.stdout
+        };
         let neighbour = MacAddress([0x52, 0x54, 0, 0, 0, 2]);
         for (name, kind) in entries {
             links.ensure_bridge(name, 1500).await.unwrap();
             ip(&format!("link add {name}0 type veth peer name {name}1"));
             ip(&format!("link set {name}1 up"));
             links.attach_uplink(name, &format!("{name}0")).await.unwrap();
+            // The kernel refuses a learned address for a port that does not forward yet.
+            until_forwarding(&format!("{name}0")).await;
             for mac in [MAC, neighbour] {
                 bridge(format!("fdb add {mac} dev {name}0 master {kind}"));
             }

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
 use tokio::time::timeout;
 
-use crate::support::place::{GUEST, PEER, Place, accept, frame, number, until};
+use crate::support::place::{GUEST, PEER, Place, accept, frame, number, until, until_forwarding};
 use crate::support::{in_namespace, ip, patience};
 
 const SEGMENT_BYTES: usize = 1_000;
@@ -31,7 +31,7 @@ async fn with_offloads(name: &str, spec: NicPumpSpec) -> NicPump {
 async fn another_tap(name: &str) -> Tap {
     let tap = Tap::create(name).unwrap();
     Links::open().unwrap().plug(&tap, "br0", PEER).await.unwrap();
-    until("the port", || ip(&format!("-d link show {name}")).contains(" state forwarding ")).await;
+    until_forwarding(name).await;
     tap
 }
 

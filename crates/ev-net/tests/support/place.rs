@@ -49,9 +49,8 @@ impl Place {
         links.attach_uplink("br0", "up0").await.unwrap();
         let tap = Tap::create("tap0").unwrap();
         links.plug(&tap, "br0", GUEST).await.unwrap();
-        // A port forwards frames only some time after it was switched on.
         for port in ["up0", "tap0"] {
-            until("the port", || ip(&format!("-d link show {port}")).contains(" state forwarding ")).await;
+            until_forwarding(port).await;
         }
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("nic.sock");
@@ -180,4 +179,9 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
         }
     };
     timeout(patience(), wait).await.unwrap_or_else(|_| panic!("waited too long for {what}"));
+}
+
+/// A port of a bridge forwards frames only some time after it was switched on.
+pub async fn until_forwarding(port: &str) {
+    until("the port", || ip(&format!("-d link show {port}")).contains(" state forwarding ")).await;
 }
