@@ -1,6 +1,7 @@
 //! `cargo xtask faults`: brings about all faults that the product promises to survive, against the real programs, and prints a table for
 //! `docs/user`. The faults themselves are `tests/src/bin/ev-faults/`.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -10,7 +11,7 @@ use crate::bench::Output;
 use crate::programs::Build;
 use crate::run::{by_lines, quiet};
 use crate::steps::step;
-use crate::{guests, setup, speed};
+use crate::{guests, kvm, setup, speed};
 
 /// Sets up, builds, and tries all faults whose names contain the words, at one level if it is given. Fails if one was not survived.
 pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
@@ -46,19 +47,20 @@ pub fn run(words: &str, level: Option<u8>, output: Output) -> Result<()> {
     outcome
 }
 
-fn program() -> Command {
-    Command::new(Build::Shared.folder().join("ev-faults"))
+fn program() -> PathBuf {
+    Build::Shared.folder().join("ev-faults")
 }
 
 /// Each fault at each of its levels.
 pub fn names() -> Result<Vec<String>> {
-    Ok(quiet(program().arg("--list"))?.lines().map(str::to_owned).collect())
+    Ok(quiet(Command::new(program()).arg("--list"))?.lines().map(str::to_owned).collect())
 }
 
 /// Tries these faults, and gives the name and the row of each one to `take`.
 pub fn each<'a>(names: impl Iterator<Item = &'a str>, mut take: impl FnMut(&str, Value) -> Result<()>) -> Result<()> {
     let slowness = speed::slowness()?.to_string();
-    let status = by_lines(program().args(names).env(ev_pace::SLOWNESS_VARIABLE, slowness), |line| {
+    let mut faults = kvm::without_useless_device(&program());
+    let status = by_lines(faults.args(names).env(ev_pace::SLOWNESS_VARIABLE, slowness), |line| {
         let (name, row): (String, Value) = serde_json::from_str(line).context("reading what a fault did")?;
         take(&name, row)
     })?;

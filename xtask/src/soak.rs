@@ -1,13 +1,11 @@
 //! `cargo xtask soak`: random operations and faults against the real programs. The run itself is `tests/src/bin/ev-soak/`.
 
-use std::process::Command;
-
 use anyhow::{Context, Result};
 
 use crate::programs::Build;
 use crate::run::show;
 use crate::steps::step;
-use crate::{guests, setup, speed};
+use crate::{guests, kvm, setup, speed};
 
 /// Sets up, builds, and runs rounds until the time is over. Fails at the first check that does not hold.
 pub fn run(minutes: u64, seed: u64) -> Result<()> {
@@ -19,7 +17,7 @@ pub fn run(minutes: u64, seed: u64) -> Result<()> {
 
 /// The same, when all is built.
 pub fn built(minutes: u64, seed: u64, slowness: f64) -> Result<()> {
-    let mut soak = Command::new(Build::Shared.folder().join("ev-soak"));
+    let mut soak = kvm::without_useless_device(&Build::Shared.folder().join("ev-soak"));
     soak.args([minutes, seed].map(|number| number.to_string())).env(ev_pace::SLOWNESS_VARIABLE, slowness.to_string());
     step("mixing random operations with faults", minutes * 60 + 60, || show(&mut soak))
         .with_context(|| format!("to make the same choices again: cargo xtask soak --minutes {minutes} --seed {seed}"))

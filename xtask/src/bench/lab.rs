@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{guests, setup, speed};
+use crate::{guests, kvm, setup, speed};
 
 /// Makes the guests, and builds all that runs in a lab.
 pub fn build() -> Result<()> {
@@ -32,7 +32,7 @@ pub fn build_programs() -> Result<()> {
 
 /// A program of `tests/src/bin`, with deadlines that follow the speed of this machine.
 pub fn program(name: &str) -> Result<Command> {
-    let mut program = Command::new(super::build().folder().join(name));
+    let mut program = kvm::without_useless_device(&super::build().folder().join(name));
     program.env(ev_pace::SLOWNESS_VARIABLE, speed::slowness()?.to_string());
     Ok(program)
 }

@@ -4,7 +4,7 @@
 //! daemons, and for the mirror's and the checkpoints' benchmarks.
 
 use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdin, ChildStdout, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Output, checkpoint, median, mirror};
 use crate::steps::heading;
-use crate::{guests, setup};
+use crate::{guests, kvm, setup};
 
 /// Pauses of which one round tells the median.
 const CHECKPOINTS: u32 = 60;
@@ -104,7 +104,7 @@ impl Watched {
     /// Starts a pool that nobody watches yet. The program must be built.
     fn start() -> Result<Self> {
         let path = super::build().folder().join("ev-watched");
-        let mut command = Command::new(&path);
+        let mut command = kvm::without_useless_device(&path);
         let mut program = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

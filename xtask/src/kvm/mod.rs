@@ -207,9 +207,9 @@ pub fn with_open_device(program: &Path) -> Command {
     with_own_device("0666", program)
 }
 
-/// A command for tests. If this machine's KVM can't boot Linux, they get a `/dev/kvm` that QEMU's user may not open.
+/// A command for tests and benchmarks. If this machine's KVM can't boot Linux, they get a `/dev/kvm` that QEMU's user may not open.
 ///
-/// Otherwise each start of `evd` would try that KVM, which can cost ten seconds of a processor.
+/// Otherwise each `evd` and each Availability Manager would try that KVM, which can cost ten seconds of a processor.
 pub fn without_useless_device(program: &Path) -> Command {
     static IS_USELESS: LazyLock<bool> = LazyLock::new(|| {
         let may_be_opened = |device: fs::Metadata| device.mode() & 0o066 != 0;
