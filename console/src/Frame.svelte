@@ -74,7 +74,7 @@
 
 <svelte:window onkeydown={press} />
 <a class="skip" href="#main" onclick={(event) => (event.preventDefault(), document.getElementById("main")?.focus())}>Skip to the page</a>
-<div class="frame" class:old={isOld}>
+<div class={["frame", { old: isOld }]}>
   <aside>
     <a class="brand" href={to()}>
       <Logo size={26} />
@@ -85,7 +85,7 @@
       {#each PAGES as page (page.path)}
         <a href={to(...(page.path ? [page.path] : []))} aria-current={page.path === here ? "page" : undefined}>
           <Icon name={page.icon} /><span class="long">{page.name}</span><span class="short">{page.short}</span>
-          {#if badge(page.path)}<b class:calm={page.path === "jobs"} title={page.path === "jobs" ? "under way" : "need you"}>{badge(page.path)}</b>{/if}
+          {#if badge(page.path)}<b class={{ calm: page.path === "jobs" }} title={page.path === "jobs" ? "under way" : "need you"}>{badge(page.path)}</b>{/if}
         </a>
       {/each}
     </nav>
@@ -98,7 +98,7 @@
   <div class="page">
     <header>
       <button class="find" onclick={() => (opens = "search")}><Icon name="search" size={16} /> Find <kbd>Ctrl K</kbd></button>
-      <p class="state" class:bad={isOld}>
+      <p class={["state", { bad: isOld }]}>
         {#if isOld}
           <Mark kind="bad" size={13} /> As of {clock(store.time)}
         {:else if store.pool}

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import type { SignedIn } from "./api/types";
 
-/** Node has no storage of pages, and no address of one. */
+/** Node keeps no storage of pages without a file, and has no address of one. */
 function storage() {
   const kept = new Map<string, string>();
   return { getItem: (key: string) => kept.get(key) ?? null, setItem: (key: string, value: string) => void kept.set(key, value) };

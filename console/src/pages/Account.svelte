@@ -61,7 +61,7 @@
     </Secret>
   {/if}
   {#if offer}
-    {@const code_ = squares(offer.address)}
+    {const code_ = $derived(squares(offer.address))}
     <section class="panel offer">
       <svg viewBox="0 0 {code_.size} {code_.size}" role="img" aria-label="QR code for the app on your phone"><path d={code_.path} /></svg>
       <p>Let the app read this picture, or enter this secret there:<br /><code>{offer.secret}</code></p>

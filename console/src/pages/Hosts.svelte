@@ -43,11 +43,11 @@
 {#if store.pool?.members.every((member) => member.reachable) && !store.hosts.some(isOut)}<p class="quiet">The pool survives {store.pool.survives}.</p>{/if}
 <div class="hosts">
   {#each store.hosts.slice(0, drawn.rows) as host (host.id)}
-    {@const drives = drivesInShort(host.drives)}
-    {@const supply = SUPPLIES[host.supply ?? "unknown"] ?? SUPPLIES.unknown}
-    {@const sensors = healthInShort(host.sensors ?? [])}
-    {@const vms = store.vms.filter((vm) => vm.active === host.name)}
-    <section class="panel" class:here={here === host.name} class:silent={host.state === "dead"} {@attach here === host.name && intoView}>
+    {const drives = $derived(drivesInShort(host.drives))}
+    {const supply = $derived(SUPPLIES[host.supply ?? "unknown"] ?? SUPPLIES.unknown)}
+    {const sensors = $derived(healthInShort(host.sensors ?? []))}
+    {const vms = $derived(store.vms.filter((vm) => vm.active === host.name))}
+    <section class={["panel", { here: here === host.name, silent: host.state === "dead" }]} {@attach here === host.name && intoView}>
       <h2><Mark kind={isOut(host) ? "off" : MARKS[host.state]} size={18} /> {host.name}</h2>
       <p class="quiet">{host.master ? "Pool master. " : ""}{state(host)} {host.votes ? "" : "It has no vote."}</p>
       {#each host.troubles as trouble (trouble)}<Warning text={trouble} />{/each}
@@ -71,7 +71,7 @@
     </section>
   {/each}
   {#each servers as server (server.id)}
-    <section class="panel" class:here={here === server.name} {@attach here === server.name && intoView}>
+    <section class={["panel", { here: here === server.name }]} {@attach here === server.name && intoView}>
       <h2><Mark kind={server.reachable ? "good" : "bad"} size={18} /> {server.name}</h2>
       <p class="quiet">Quorum server. {server.reachable ? "" : "The pool master does not hear it."} {server.votes ? "It votes." : "It has no vote."}</p>
       <p class="quiet">{server.tells ? `It notifies ${count(server.tells, "receiver")} when all hosts are silent.` : "It notifies nobody when all hosts are silent: ev-quorumd notify-add"}</p>

@@ -75,7 +75,7 @@
           <td></td>
         </tr>
         {#each others as pool (pool.name)}
-          {@const one = said[pool.name]}
+          {const one = $derived(said[pool.name])}
           <tr>
             <th scope="row"><a href={inPool(pool.name, pageOf())}>{pool.name}</a></th>
             <td>
@@ -105,7 +105,7 @@
   <p class="quiet">The fingerprint of {store.pool?.name} is <code>{store.pool?.fingerprint}</code>. With it, the console of another pool can show this one.</p>
 </div>
 {#if removed}
-  {@const pool = removed.name}
+  {const pool = $derived(removed.name)}
   <Ask
     help="console#several-pools"
     title="Remove {pool} from the console?"

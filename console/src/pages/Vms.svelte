@@ -58,7 +58,7 @@
 </script>
 
 {#snippet heading(by: string, name: string, isNumber = false)}
-  <th class:number={isNumber} aria-sort={column === by ? "other" : undefined}>
+  <th class={{ number: isNumber }} aria-sort={column === by ? "other" : undefined}>
     <button title="Sort by this column. Click again to sort by the present values" onclick={() => sort(by)}>{name}{column === by ? " ↓" : ""}</button>
   </th>
 {/snippet}
@@ -86,15 +86,15 @@
       </thead>
       <tbody>
         {#each shown.slice(0, drawn.rows) as vm (vm.uuid)}
-          {@const figures = store.figures.get(vm.uuid)}
-          {@const fate = fates.get(vm.uuid)}
+          {const figures = $derived(store.figures.get(vm.uuid))}
+          {const fate = $derived(fates.get(vm.uuid))}
           <tr>
             <td><input type="checkbox" aria-label="Choose {vm.name}" checked={ticked.has(vm.uuid)} onchange={(event) => tick([vm.uuid], event.currentTarget.checked)} /></td>
             <td><Mark kind={mark(vm)} /></td>
-            <th scope="row"><a href={to("vms", vm.name)}>{vm.name}</a><small>{power(vm)}</small>{#if vm.inside?.addresses.length}<small>{vm.inside.addresses[0]}</small>{/if}<small class:bare={lacksBackup(vm)}>{backupWords(vm, store.time)}</small>{#if labelsOf(vm).length}<small>{labelsOf(vm).join(", ")}</small>{/if}</th>
+            <th scope="row"><a href={to("vms", vm.name)}>{vm.name}</a><small>{power(vm)}</small>{#if vm.inside?.addresses.length}<small>{vm.inside.addresses[0]}</small>{/if}<small class={{ bare: lacksBackup(vm) }}>{backupWords(vm, store.time)}</small>{#if labelsOf(vm).length}<small>{labelsOf(vm).join(", ")}</small>{/if}</th>
             <td><span class="hosts"><Vessels {vm} /> {vm.active ?? (vm.hosts.join(", ") || "none")}</span></td>
             <td class="level"><Level level={vm.level} /></td>
-            <td class="fate" class:less={fate?.less}>{#if fate}<b>{FATES[fate.fate]}</b> <small>{fate.why}</small>{/if}</td>
+            <td class={["fate", { less: fate?.less }]}>{#if fate}<b>{FATES[fate.fate]}</b> <small>{fate.why}</small>{/if}</td>
             <td class="number">{figures && vm.power === "running" ? `${Math.round(figures.processor_permille / 10)} %` : ""}</td>
             <td class="number">{size(vm.memory_mib * 1024 ** 2)}</td>
             <td class="number">{figures?.level3 ? `${(figures.level3.latency_median_us / 1000).toFixed(1)} ms` : ""}</td>

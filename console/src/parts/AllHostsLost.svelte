@@ -22,7 +22,7 @@
         </span>{/each}
       {#if own.length < store.vms.length}<span><Mark kind="off" size={14} /> The copies for other sites are lost</span>{/if}
     </span>
-    <span class="arrow" class:isOpen><Icon name="down" size={16} /></span>
+    <span class={["arrow", { isOpen }]}><Icon name="down" size={16} /></span>
   </button>
   {#if isOpen}
     <ul>

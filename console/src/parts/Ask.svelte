@@ -59,7 +59,7 @@
       <li>
         <p>{choice.text}</p>
         <small>The same as a command: <code>{choice.command}</code></small>
-        <button class="button named" class:first={choices.length === 1 && !choice.danger} class:danger={choice.danger} disabled={attempt.isBusy || off !== "" || (mustType !== "" && typed !== mustType)} onclick={() => run(choice)}>
+        <button class={["button named", { first: choices.length === 1 && !choice.danger, danger: choice.danger }]} disabled={attempt.isBusy || off !== "" || (mustType !== "" && typed !== mustType)} onclick={() => run(choice)}>
           {attempt.isBusy && chosen === choice ? "Asking the pool …" : choice.name}
         </button>
       </li>

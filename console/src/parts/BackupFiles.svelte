@@ -89,7 +89,7 @@
         <Progress calm part={null} label="Reading the backup" />
       </div>
     {:else}
-      {@const end = offset + found.entries.length}
+      {const end = $derived(offset + found.entries.length)}
       {#if found.places_unknown}
         <p>The installed system can’t be read, so its drive letters and folders are unknown: {found.places_unknown}</p>
       {/if}
@@ -110,7 +110,7 @@
                 </tr>
               {/each}
               {#each found.entries as entry, number (number)}
-                {@const path = [...place.folders, entry.name]}
+                {const path = $derived([...place.folders, entry.name])}
                 <tr>
                   <td>
                     {#if entry.kind === "folder"}<button class="name" onclick={() => open(place.system, path)}>

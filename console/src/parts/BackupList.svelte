@@ -173,7 +173,7 @@
 {#if total > shown}<p><button class="button" onclick={() => (shown += SHOWN_AT_ONCE)}>Show older backups</button></p>{/if}
 <DeletedBackups {vm} {version} changed={() => (changes += 1)} />
 {#if chosen}
-  {@const { what, backup } = chosen}
+  {const { what, backup } = $derived(chosen)}
   {#if what === "over"}
     <Ask
       help="backups#restore-over-a-vm"

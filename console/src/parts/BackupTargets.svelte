@@ -234,8 +234,8 @@
   </Fold>
 {/if}
 {#if chosen}
-  {@const { what, target: whole } = chosen}
-  {@const target = whole.name}
+  {const { what, target: whole } = $derived(chosen)}
+  {const target = $derived(whole.name)}
   {#if what === "key"}
     <Dialog help="backups#add-a-target" title="Confirm the recovery key of {target}" {close}>
       <Form button="Confirm" send={() => confirm(target)}>
@@ -256,7 +256,7 @@
       <Form button="Save" send={() => change(whole)}>{@render fields(edited)}</Form>
     </Dialog>
   {:else}
-    {@const choice = choices(target)[what]}
+    {const choice = $derived(choices(target)[what])}
     <Ask
       help="backups#check-and-delete"
       title="{target}: {choice.name}?"

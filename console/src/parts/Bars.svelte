@@ -9,8 +9,8 @@
   const bars: Bar[] = $derived(areMany ? merged(outcomes) : outcomes.map((one) => ({ ...one, vms: 1 })));
 </script>
 
-<span class:many={areMany} aria-hidden="true">
-  {#each bars as bar, place (place)}<i class={bar.fate} class:less={bar.less} class:cut={bar.cutOff} style:flex-grow={areMany ? bar.vms : undefined}></i>{/each}
+<span class={{ many: areMany }} aria-hidden="true">
+  {#each bars as bar, place (place)}<i class={[bar.fate, { less: bar.less, cut: bar.cutOff }]} style:flex-grow={areMany ? bar.vms : undefined}></i>{/each}
 </span>
 
 <style>

@@ -19,11 +19,11 @@
 </script>
 
 {#if off === "" && session.onlyLooks}
-  <a class="button" class:first class:danger class:named href={connection.there(href)} target="_blank" rel="noreferrer" title="Opens the console of {session.pool} itself">
+  <a class={["button", { first, danger, named }]} href={connection.there(href)} target="_blank" rel="noreferrer" title="Opens the console of {session.pool} itself">
     {@render children()}
   </a>
 {:else if href !== undefined}
-  <a class="button" class:first class:danger class:named {href}>{@render children()}</a>
+  <a class={["button", { first, danger, named }]} {href}>{@render children()}</a>
 {:else}
-  <button class="button" class:first class:danger class:named type="button" disabled={!!off} title={off || undefined} {onclick}>{@render children()}</button>
+  <button class={["button", { first, danger, named }]} type="button" disabled={!!off} title={off || undefined} {onclick}>{@render children()}</button>
 {/if}

@@ -102,7 +102,7 @@
 <section class="panel">
   <h2>Disks and deletion</h2>
   {#each vm.disks as disk (disk.uuid)}
-    {@const comparison = disk.comparison}
+    {const comparison = $derived(disk.comparison)}
     {#if comparison}
       <p>
         <Mark kind={differences(disk) > 0 ? "bad" : "good"} />

@@ -68,7 +68,7 @@
 <figure class="panel">
   <figcaption><b>{title}</b> <small>{unit}</small><output>{now === null ? "–" : now < 100 ? now.toFixed(now < 1 ? 2 : 1) : Math.round(now)}</output></figcaption>
   {#if lines.length > 1}
-    <p>{#each lines as [name], place (name)}<span><i class:second={place > 0}></i>{name}</span>{/each}</p>
+    <p>{#each lines as [name], place (name)}<span><i class={{ second: place > 0 }}></i>{name}</span>{/each}</p>
   {/if}
   {#if isMissing}
     <p>The chart could not be loaded. Open this page again, on a host that answers.</p>

@@ -100,6 +100,7 @@
 {:else if shows === "screen"}
   <div class="frame" bind:this={frame}>
     {#if frame}<ScreenTools {vm} {frame} />{/if}
+    <!-- svelte-ignore a11y_no_static_element_interactions (the keys are those of the canvas in it) -->
     <div class="screen" bind:this={place} onkeydowncapture={giveKeyboardBack}></div>
   </div>
 {:else}

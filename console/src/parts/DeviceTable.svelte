@@ -91,7 +91,7 @@
     close={() => (removed = null)}
   />
 {:else if kept}
-  {@const { number, isPurged } = kept}
+  {const { number, isPurged } = $derived(kept)}
   <Ask
     help="hardware#remove-a-disk"
     title={isPurged ? `Delete the files of disk ${number} of ${vm.name}?` : `Restore disk ${number} of ${vm.name}?`}

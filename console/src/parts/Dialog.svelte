@@ -16,7 +16,7 @@
   });
 </script>
 
-<dialog class:wide bind:this={dialog} onclose={close} aria-labelledby={id}>
+<dialog class={{ wide }} bind:this={dialog} onclose={close} aria-labelledby={id}>
   <h2 {id}>{title}</h2>
   {@render children()}
   <p><button class="button" type="button" onclick={() => dialog.close()}>{isDone ? "Close" : "Cancel"}</button> <Help {help} /></p>

@@ -27,20 +27,20 @@
 </header>
 <ul>
   {#each shown as row (row.key)}
-    {@const isOpen = chosen === row.key}
+    {const isOpen = $derived(chosen === row.key)}
     <li>
       <button aria-expanded={isOpen} onclick={() => (chosen = isOpen ? null : row.key)}>
         <span class="name"><b>{row.title}</b><small>{row.what}</small></span>
         <Bars outcomes={row.outcomes} />
         <span class="words">
-          {#each tally(row.outcomes) as part, place (part.fate)}{place ? ", " : ""}<span class={part.fate} class:less={part.less}>{part.words}</span>{:else}no VM is to run{/each}
+          {#each tally(row.outcomes) as part, place (part.fate)}{place ? ", " : ""}<span class={[part.fate, { less: part.less }]}>{part.words}</span>{:else}no VM is to run{/each}
         </span>
-        <span class="arrow" class:isOpen><Icon name="down" size={16} /></span>
+        <span class={["arrow", { isOpen }]}><Icon name="down" size={16} /></span>
       </button>
       {#if isOpen}
         <dl>
           {#each Object.entries(FATES) as [fate, title] (fate)}
-            {@const found = row.outcomes.filter((one) => forClients(one) === fate)}
+            {const found = $derived(row.outcomes.filter((one) => forClients(one) === fate))}
             {#if found.length}
               <dt>{title}</dt>
               <dd>

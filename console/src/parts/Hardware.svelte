@@ -64,7 +64,7 @@
   {:else if open === "nic"}
     <Dialog help="hardware#network-adapters" title="A new adapter for {vm.name}" isDone {close}><NewDevices {vm} kind="nic" /></Dialog>
   {:else if open === "grow"}
-    {@const number = Number(router.chosen("disk"))}
+    {const number = $derived(Number(router.chosen("disk")))}
     {#key number}<Dialog help="hardware#make-a-disk-larger" title="Disk {number} of {vm.name}" isDone {close}><Grow {vm} {number} /></Dialog>{/key}
   {:else if open === "size"}
     <Dialog help="hardware#memory-processors-name-labels-start-order" title="Change {vm.name}" isDone {close}><Size {vm} after={close} /></Dialog>

@@ -41,7 +41,7 @@
 
 {#if own.length + others.length > 0}
   <div style:height="{height}px" {@attach keepFocusClear}></div>
-  <section aria-label="Panel of jobs" class:wide={rows.length > 0} bind:offsetHeight={height}>
+  <section aria-label="Panel of jobs" class={{ wide: rows.length > 0 }} bind:offsetHeight={height}>
     <header>
       {#if others.length > 0}
         <button class="button" aria-expanded={isOpen} onclick={() => (isOpen = !isOpen)}>{count(running.length, "job")} under way</button>
@@ -52,7 +52,7 @@
     </header>
     <ul aria-live="polite">
       {#each rows.slice(0, ROWS_MAX) as job (job.number)}
-        {@const isFading = fades(job)}
+        {const isFading = $derived(fades(job))}
         <li {@attach () => (isFading ? begun.dismissAfter(job.number, SUCCESS_SHOWN_MS) : undefined)}>
           <p>
             <span><b><ObjectName name={job.object} /></b>: {job.what}</span>

@@ -61,7 +61,7 @@
   <label><input type="checkbox" bind:checked={chosen.stay} /> Leave VMs where they are when {host} is back</label>
   <small>The same as a command: <code>{leaveCommand(host, purpose, chosen)}</code></small>
   <p>
-    <button class="button" class:first={!chosen.force} class:danger={chosen.force} disabled={!isPossible || leaving.isBusy || off !== ""} onclick={leave}>
+    <button class={["button", { first: !chosen.force, danger: chosen.force }]} disabled={!isPossible || leaving.isBusy || off !== ""} onclick={leave}>
       {leaving.isBusy ? "Asking the pool …" : PURPOSES[purpose].name}
     </button>
   </p>

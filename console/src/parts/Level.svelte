@@ -4,7 +4,7 @@
 </script>
 
 <span>
-  {#each [1, 2, 3] as step (step)}<i class:full={step <= level}></i>{/each}
+  {#each [1, 2, 3] as step (step)}<i class={{ full: step <= level }}></i>{/each}
   <b>{level === 0 ? "Not protected" : `Level ${level}`}</b>
 </span>
 

@@ -20,7 +20,7 @@
 {#if attempt.problem}<Problem problem={attempt.problem} />{/if}
 {#if items}
   <Scroll label={label}>
-    <table class="cards" style={headingsOfCards(headings)} class:acts={headings.at(-1) === ""}>
+    <table class={["cards", { acts: headings.at(-1) === "" }]} style={headingsOfCards(headings)}>
       <thead><tr>{#each headings as heading, place (place)}<th>{#if heading}{heading}{:else}<span class="unseen">Actions</span>{/if}</th>{/each}</tr></thead>
       <tbody>
         {#each items as item, place (place)}{@render row(item)}{:else}<tr><td class="empty" colspan={headings.length}>{empty}</td></tr>{/each}

@@ -4,7 +4,7 @@
   const percent = $derived(part === null ? undefined : Math.floor(100 * Math.min(1, part)));
 </script>
 
-<div role="progressbar" aria-label={label} aria-valuemin="0" aria-valuemax="100" aria-valuenow={percent} class:calm class:unknown={part === null}>
+<div role="progressbar" aria-label={label} aria-valuemin="0" aria-valuemax="100" aria-valuenow={percent} class={{ calm, unknown: part === null }}>
   <i style:width="{percent ?? 100}%"></i>
 </div>
 

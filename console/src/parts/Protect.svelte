@@ -71,9 +71,9 @@
 <fieldset disabled={off !== ""}>
   <legend class="unseen">Level</legend>
   {#each LEVELS as one (one.level)}
-    {@const answer = of(one.level)}
-    {@const isPossible = one.level === 0 || answer?.candidate === true}
-    <label class="panel" class:chosen={chosen === one.level} class:no={!isPossible}>
+    {const answer = $derived(of(one.level))}
+    {const isPossible = $derived(one.level === 0 || answer?.candidate === true)}
+    <label class={["panel", { chosen: chosen === one.level, no: !isPossible }]}>
       <input type="radio" name="level" value={one.level} bind:group={chosen} disabled={!isPossible} />
       <Level level={one.level} />
       <h2>{one.name}</h2>

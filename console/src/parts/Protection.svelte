@@ -35,7 +35,7 @@
 {#if rows.length}
   <ul class="fates">
     {#each rows as { failure, outcome } (failure.key)}
-      <li class={outcome.fate} class:less={outcome.less}>
+      <li class={[outcome.fate, { less: outcome.less }]}>
         <small>If {failure.condition}</small>
         <p>{FATES[outcome.fate]}{outcome.cutOff ? ", but can’t be reached" : ""}: {outcome.why}</p>
       </li>
@@ -44,7 +44,7 @@
 {/if}
 
 <Scroll label="Where the parts of {vm.name} are">
-  <table class:alone={!second}>
+  <table class={{ alone: !second }}>
     <thead>
       <tr>
         <td></td>
@@ -76,12 +76,12 @@
         </tr>
       {/if}
       {#each vm.disks as disk (disk.uuid)}
-        {@const here = replicaWords(disk, disk.replicas.find((replica) => replica.host === first))}
+        {const here = $derived(replicaWords(disk, disk.replicas.find((replica) => replica.host === first)))}
         <tr>
           <th scope="row">{capital(diskName(disk))} <small>{size(disk.size_bytes)}</small></th>
           <td><Mark kind={here.kind} /> <b>{here.words}</b> <small>{here.more}</small></td>
           {#if second}
-            {@const there = replicaWords(disk, disk.replicas.find((replica) => replica.host === second))}
+            {const there = $derived(replicaWords(disk, disk.replicas.find((replica) => replica.host === second)))}
             <td class="flow"><small>{disk.copy?.running ? "is copied" : disk.in_sync && vm.level > 0 ? "alike" : ""}</small>{#if disk.copy?.running}<i></i>{/if}</td>
             <td><Mark kind={there.kind} /> <b>{there.words}</b> <small>{there.more}</small></td>
           {/if}

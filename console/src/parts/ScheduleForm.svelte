@@ -6,6 +6,7 @@
   import { named } from "../api/names";
   import { Reading } from "../api/reading.svelte";
   import type { Done, Schedule, ScheduleSettings } from "../api/types";
+  import { afterTick } from "../checkboxes";
   import { connection } from "../live/connection.svelte";
   import { said } from "../live/said";
   import Dialog from "./Dialog.svelte";
@@ -24,6 +25,7 @@
   const store = connection.store;
   const was = untrack(() => old?.settings);
   const intervals = new Set(["15m", "hour", "6h", "day", "week", "month", was?.every ?? "day"]);
+  const names = $derived(store.vms.map((vm) => vm.name));
   const labels = $derived(new Set([...store.vms.flatMap((vm) => vm.labels), ...(was?.label ? [was.label] : [])]));
 
   let name = $state("");
@@ -104,7 +106,10 @@
       {#if scope === "vms"}
         <fieldset>
           <legend>VMs</legend>
-          {#each store.vms as vm (vm.uuid)}<label><input type="checkbox" value={vm.name} bind:group={vms} /> {vm.name}</label>{/each}
+          {#each names as vm (vm)}<label>
+              <input type="checkbox" value={vm} bind:checked={() => vms.includes(vm), (isOn) => (vms = afterTick(names, vms, vm, isOn))} />
+              {vm}
+            </label>{/each}
         </fieldset>
       {/if}
       {#if work === "backup"}

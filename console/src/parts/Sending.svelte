@@ -9,7 +9,7 @@
 </script>
 
 {#if transfer.progress}
-  {@const { part, what } = transfer.progress}
+  {const { part, what } = $derived(transfer.progress)}
   <div class="panel" role="status">
     <Progress {part} label={what} />
     <p>{what}. {Math.floor(part * 100)} % are done. Leave this page open until it has finished.</p>

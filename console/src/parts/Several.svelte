@@ -95,7 +95,7 @@
     {#if isBegun}
       <ul aria-live="polite">
         {#each lines as { vm, attempt } (vm.uuid)}
-          {@const outcome = outcomeOf(attempt, [vm.name, ...vm.hosts])}
+          {const outcome = $derived(outcomeOf(attempt, [vm.name, ...vm.hosts]))}
           <li>
             {#each attempt.jobs as number (number)}<b>{vm.name}</b><JobHere {number} />
             {:else}<Mark kind={outcome.kind} /> <b>{vm.name}</b>: {outcome.words}{/each}
@@ -108,7 +108,7 @@
         <section>
           <p>{choice.text}</p>
           <small>The same as a command: <code>{choice.command}</code></small>
-          <button class="button" class:first={choices.length === 1} disabled={cutOff() !== ""} onclick={() => run(choice)}>{choice.name}</button>
+          <button class={["button", { first: choices.length === 1 }]} disabled={cutOff() !== ""} onclick={() => run(choice)}>{choice.name}</button>
         </section>
       {/each}
       {#if open === "Protect"}<p class="quiet">A VM that can’t be protected at this level stays as it is, and its line says why.</p>{/if}

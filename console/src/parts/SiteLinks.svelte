@@ -41,9 +41,9 @@
   </table>
 </Scroll>
 {#if ending}
-  {@const link = ending}
-  {@const text = "The copies stay, but get no more changes. End the link on the other site too."}
-  {@const command = `ev standby-${link.isSource ? "remove" : "revoke"} ${link.site}`}
+  {const link = $derived(ending)}
+  {const text = $derived("The copies stay, but get no more changes. End the link on the other site too.")}
+  {const command = $derived(`ev standby-${link.isSource ? "remove" : "revoke"} ${link.site}`)}
   <Ask
     help="standby-site#rights"
     title="{link.title}: end the link?"

@@ -1,12 +1,22 @@
 <!-- Chooses the VMs of a failover. -->
 <script lang="ts">
+  import { afterTick } from "../checkboxes";
+
   let { vms, chosen = $bindable() }: { vms: { vm: string; words: string; isReady: boolean }[]; chosen: string[] } = $props();
+  const names = $derived(vms.map(({ vm }) => vm));
 </script>
 
 <fieldset>
   <legend>VMs</legend>
   {#each vms as { vm, words, isReady } (vm)}
-    <label><input type="checkbox" value={vm} disabled={!isReady} bind:group={chosen} /> <span><b>{vm}</b>: {words}</span></label>
+    <label>
+      <input
+        type="checkbox"
+        value={vm}
+        disabled={!isReady}
+        bind:checked={() => chosen.includes(vm), (isOn) => (chosen = afterTick(names, chosen, vm, isOn))}
+      /> <span><b>{vm}</b>: {words}</span>
+    </label>
   {/each}
 </fieldset>
 

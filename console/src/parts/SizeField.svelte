@@ -12,7 +12,7 @@
 </script>
 
 <input required autocomplete="off" maxlength="40" aria-invalid={reading.fault !== ""} bind:value />
-<small aria-live="polite" class:wrong={reading.fault}>
+<small aria-live="polite" class={{ wrong: reading.fault }}>
   {reading.fault || (reading.isFresh && reading.value ? `= ${size(reading.value)}` : "")}
 </small>
 

@@ -106,7 +106,7 @@
   </Form>
 {/if}
 {#if chosen}
-  {@const { what, snapshot } = chosen}
+  {const { what, snapshot } = $derived(chosen)}
   {#if what === "clone"}
     <Dialog help="snapshots" title="Make a new VM from {snapshot.name}" isDone={made !== null} close={() => (chosen = null)}>
       <Form button="Make the VM" send={() => clone(snapshot)}>

@@ -9,7 +9,7 @@
 
 <svg width={size} height={size} viewBox="0 0 24 24" role="img" aria-label={both.words}>
   {#each both.vessels as vessel, place (place)}
-    {@const x = place === 0 ? 1 : 13}
+    {const x = $derived(place === 0 ? 1 : 13)}
     {#if vessel.role === "none"}
       <rect class="none" {x} y="2" width="10" height="20" rx="2" />
     {:else}

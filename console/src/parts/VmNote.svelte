@@ -12,7 +12,7 @@
   const save = (text: string) => ask(api().PUT("/v1/vms/{vm}/note", { ...pathOf(vm), body: { text } }));
 </script>
 
-<div class:panel={vm.note}>
+<div class={{ panel: vm.note }}>
   {#if vm.note}<p class="note" dir="auto">{vm.note}</p>{/if}
   <Button off={hindrance("operator", vm)} onclick={() => (isOpen = true)}>{vm.note ? "Edit the note" : "Add a note"}</Button>
 </div>

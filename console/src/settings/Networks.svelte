@@ -58,7 +58,7 @@
           <th scope="row">{network.name}</th>
           <td>
             {#each network.hosts as host (host.host)}
-              {@const { kind, text } = ofHost(host)}
+              {const { kind, text } = $derived(ofHost(host))}
               <div><Mark {kind} size={13} /> {host.host}: {text} {#if host.trouble}<small>{said(host.trouble)}</small>{/if}</div>
             {/each}
           </td>

@@ -78,7 +78,7 @@
   </Dialog>
 {/if}
 {#if removed}
-  {@const name = removed}
+  {const name = $derived(removed)}
   <Ask
     help="alerts"
     title="Remove {name}?"

@@ -63,7 +63,7 @@
   <label>Only from these networks <input placeholder="192.0.2.0/24" bind:value={from} /><small>Empty: from everywhere</small></label>
 </Form>
 {#if revoked}
-  {@const token = revoked}
+  {const token = $derived(revoked)}
   <Ask
     help="access#programs-and-scripts"
     title="Revoke the token of {token.name || token.id}?"

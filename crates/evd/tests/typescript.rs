@@ -23,20 +23,21 @@ async fn a_client_that_is_made_from_the_description_works() {
     }
     std::os::unix::fs::symlink(programs.join("node_modules"), folder.path().join("node_modules")).unwrap();
     let program = |name: &str| {
-        let mut command = Command::new(programs.join("node_modules/.bin").join(name));
+        let mut command = Command::new(programs.join("node_modules").join(name));
         command.current_dir(folder.path());
         command
     };
     // A field with a default may be left out of a request.
     let options = ["--output", "api.ts", "--default-non-nullable", "false"];
-    run(program("openapi-typescript").arg(source.join("../ev-api/openapi.json")).args(options));
-    run(&mut program("tsc"));
+    run(program(".bin/openapi-typescript").arg(source.join("../ev-api/openapi.json")).args(options));
+    // The generator needs TypeScript 5, which has a `tsc` too.
+    run(&mut program("typescript-7/bin/tsc"));
 
     let host = Host::start(1);
     let pool = host.create_pool().await;
     std::fs::write(folder.path().join("authority.pem"), &pool.authority_certificate).unwrap();
     let mut node = Command::new("node");
-    node.current_dir(folder.path()).env("NODE_EXTRA_CA_CERTS", "authority.pem").arg("client.js");
+    node.current_dir(folder.path()).env("NODE_EXTRA_CA_CERTS", "authority.pem").arg("client.ts");
     let said = run(node.arg(format!("https://{}", pool.address)).arg(&pool.token));
     assert!(said.contains("a generated client works"), "{said}");
 }

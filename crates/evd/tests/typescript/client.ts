@@ -1,4 +1,4 @@
-// A client that is made from the API's description: it has no types of its own. The test compiles it, and runs it against a real pool.
+// A client that is made from the API's description: it has no types of its own. The test checks its types, and runs it against a real pool.
 import createClient from "openapi-fetch";
 import type { paths } from "./api.js";
 
