@@ -39,6 +39,8 @@ pub fn build_quorum_server() -> Result<PathBuf> {
             "--target-dir",
         ])
         .arg(&folder);
+    // Debian's compiler is older than the one that the project requires.
+    build.arg("--ignore-rust-version");
     build.env("RUSTC", compiler.join("rustc")).env("CARGO_PROFILE_RELEASE_DEBUG", "false");
     build.env("CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER", "aarch64-linux-gnu-gcc");
     step("building the quorum server for arm64", 900, || show(&mut build))?;

@@ -11,7 +11,7 @@ use crate::run::{in_spare_time, quiet, show, workspace};
 use crate::steps::step;
 
 /// The oldest release of Node that the tools run on.
-const NODE_MIN: u32 = 20;
+const NODE_MIN: u32 = 26;
 
 /// Builds the console if it is older than its source, and fails without Node. An optimised evd must be compiled after it.
 pub fn require() -> Result<()> {
@@ -22,7 +22,7 @@ pub fn require() -> Result<()> {
 pub fn require_node() -> Result<()> {
     ensure!(
         has_node(),
-        "the console needs Node {NODE_MIN} or newer, with npm. Debian 13 has it (apt install nodejs npm), Debian 12 only an older one. Everything else is built without it"
+        "the console needs Node {NODE_MIN} or newer, with npm. nodejs.org has it, Debian only an older one. Everything else is built without it"
     );
     Ok(())
 }

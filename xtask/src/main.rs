@@ -134,7 +134,7 @@ enum Command {
         #[arg(long, global = true)]
         test_build: bool,
     },
-    /// Build the console for browsers, which evd then serves. It needs Node 20
+    /// Build the console for browsers, which evd then serves. It needs Node 26
     Console,
     /// Take the pictures of the console in the documents again. Run it after a change that they should show
     Pictures,

@@ -119,7 +119,7 @@ impl Need {
                 )
             }
             Self::Micromamba => (!setup::has_micromamba()).then_some("only micromamba can install the S3 server"),
-            Self::Node => (!console::has_node()).then_some("the console needs Node 20 or newer, with npm"),
+            Self::Node => (!console::has_node()).then_some("the console needs Node 26 or newer, with npm"),
         }
     }
 

@@ -111,7 +111,7 @@ fn console(is_included: bool) -> Finding {
         return finding("console", CheckResult::Ok, "browsers get the console", None);
     }
     let text = "this evd was built without the console for browsers. Install the package evenkeel, or run this command in a checkout \
-                of the source, with Node 20 or newer. Then restart evd";
+                of the source, with Node 26 or newer. Then restart evd";
     finding("console", CheckResult::Warning, text, Some(INSTALL_CONSOLE))
 }
 
