@@ -15,7 +15,8 @@ pub fn run(input: &[u8]) -> bool {
 
 /// Gives each block that looks like a header of tar its checksum.
 fn with_checksums(mut archive: Vec<u8>) -> Vec<u8> {
-    for block in archive.chunks_exact_mut(BLOCK_BYTES).filter(|block| block[257..].starts_with(b"ustar")) {
+    for block in archive.as_chunks_mut::<BLOCK_BYTES>().0.iter_mut().filter(|block| block[257..].starts_with(b"ustar"))
+    {
         let mut header = tar::Header::from_byte_slice(block).clone();
         header.set_cksum();
         block.copy_from_slice(header.as_bytes());

@@ -357,7 +357,7 @@ async fn a_snapshot_is_the_same_on_both_hosts_and_the_disks_go_back_to_it() {
     std::fs::remove_dir(&new).unwrap();
     assert_eq!(prepare(Some(id)).await, AmAnswer::Done);
     let bytes = [&new, &pair.one.file("disk-0.raw")].map(|file| std::fs::read(file).unwrap()[512]);
-    assert_eq!((bytes, pair.one.file("restored").exists()), ([b'b', b'c'], false));
+    assert_eq!((bytes, pair.one.file("restored").exists()), (*b"bc", false));
     assert_eq!(prepare(None).await, AmAnswer::Done);
     until("the end of the new file", || !new.exists()).await;
     assert_eq!(prepare(Some(id)).await, AmAnswer::Done);

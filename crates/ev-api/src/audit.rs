@@ -19,6 +19,7 @@ fn hundred() -> usize {
 /// Something that somebody did, or tried to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AuditView {
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub time: Timestamp,
     /// The host whose trail has it.
     pub host: String,

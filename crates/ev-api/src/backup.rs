@@ -19,6 +19,7 @@ pub struct BackupTargetView {
     #[serde(default)]
     pub is_away: bool,
     /// When the last check ended, or the target was added.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub checked: Timestamp,
     /// No check has been completed since the target was added.
     #[serde(default)]
@@ -53,6 +54,7 @@ pub struct BackupTargetView {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct TargetFailure {
     pub job: u64,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub time: Timestamp,
     pub message: String,
 }
@@ -63,6 +65,7 @@ pub struct RemovedTargetView {
     /// Its former name and a number, such as `nas~1`.
     pub name: String,
     pub location: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub removed: Timestamp,
     /// How long the pool still keeps it. Absent: nobody has stored the key, so only a person removes it.
     pub left_s: Option<u64>,
@@ -125,6 +128,7 @@ pub struct BackupView {
     pub vm: String,
     pub vm_uuid: Uuid,
     pub target: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
     pub schedule: Option<String>,
     /// Why it may not be restorable.
@@ -150,7 +154,9 @@ pub struct DeletedBackupView {
     pub vm: String,
     pub vm_uuid: Uuid,
     pub target: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub deleted: Timestamp,
     pub because: KeptBecause,
     /// The rest of its grace period. At 0, it stays until its VM has a good backup there. Absent: the server removes it.
@@ -262,6 +268,7 @@ pub struct SettingsRestore {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SettingsRestored {
     pub backup: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
     /// The pool that made the backup.
     pub pool: Option<String>,

@@ -47,6 +47,7 @@ pub struct BrowsedEntry {
     pub kind: EntryKind,
     /// Of a file.
     pub size_bytes: Option<u64>,
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub changed: Option<Timestamp>,
 }
 

@@ -27,6 +27,7 @@ pub struct CertificateView {
 pub struct OwnCertificateView {
     /// Names and addresses that it is valid for.
     pub names: Vec<String>,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ends: Timestamp,
 }
 
@@ -39,5 +40,6 @@ pub struct WebAuthorityView {
     pub fingerprint: String,
     /// The only names and addresses that it can sign for.
     pub names: Vec<String>,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ends: Timestamp,
 }

@@ -40,6 +40,7 @@ pub struct DrillTest {
 pub struct DrillView {
     /// The number of its job.
     pub number: u64,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ended: Timestamp,
     /// The result is `passed`.
     pub passed: bool,
@@ -56,7 +57,9 @@ pub struct DrillReport {
     pub number: u64,
     pub pool: String,
     pub by: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub begun: Timestamp,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ended: Timestamp,
     /// The result is `passed`.
     pub passed: bool,
@@ -122,6 +125,7 @@ pub struct DrillVm {
 pub struct DrillBackup {
     pub id: String,
     pub target: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
 }
 
@@ -129,6 +133,7 @@ pub struct DrillBackup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DrillCopy {
     pub snapshot: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
 }
 

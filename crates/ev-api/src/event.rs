@@ -58,6 +58,7 @@ pub struct EventsSince {
 pub struct EventView {
     /// Rises by one with each event of the pool.
     pub number: u64,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub time: Timestamp,
     pub severity: Severity,
     /// The name of the VM, host or user that it is about, or of the pool.
@@ -135,6 +136,7 @@ pub struct AlertView {
     /// What a person should do about it.
     pub action: String,
     /// Since when it is so, as far as this master knows.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub since: Timestamp,
 }
 

@@ -117,9 +117,11 @@ pub struct RecoveryView {
     pub name: String,
     pub backup_state: BackupState,
     /// The instant of its last good backup.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_backup: Option<Timestamp>,
     pub boot_proof: BootProof,
     /// The end of the last drill in which one of its backups has booted.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_proven_boot: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "crate::site::VmSitesView::is_empty")]
     pub sites: crate::site::VmSitesView,

@@ -98,8 +98,10 @@ pub struct RemovedDiskView {
     /// The number that it had, and gets again when it is restored.
     pub index: usize,
     pub size_bytes: u64,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub removed: jiff::Timestamp,
     /// When its files are deleted for good.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub kept_until: jiff::Timestamp,
     /// It has the only copy of data that is newer than a person's own file or device. So only a person's order removes it.
     #[serde(default)]

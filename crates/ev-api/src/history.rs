@@ -25,6 +25,7 @@ fn an_hour() -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HistoryView {
     /// When the first step begins.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub begins: Timestamp,
     pub step_s: u64,
     /// What its QEMU took on its active host, in thousandths of one processor. Each step has the mean.
@@ -51,6 +52,7 @@ pub struct Level3HistoryView {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HostHistoryView {
     /// When the first step begins.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub begins: Timestamp,
     pub step_s: u64,
     /// Busy time, in thousandths of all processors together.

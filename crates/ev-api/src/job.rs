@@ -32,6 +32,7 @@ pub struct JobView {
     pub object: String,
     /// Who asked for it.
     pub by: Option<String>,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub begun: Timestamp,
     pub state: JobState,
     /// The present step or obstacle; after the end, the result.
@@ -39,6 +40,7 @@ pub struct JobView {
     /// Absent: the work is not measured in bytes, or it is over.
     #[serde(default)]
     pub progress: Option<JobProgress>,
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub ended: Option<Timestamp>,
     /// Its state is `failed` because somebody asked for something else meanwhile: the number of that job. Nothing is wrong then.
     #[serde(default)]
@@ -60,6 +62,7 @@ pub struct JobResult {
     /// The name that the new VM got.
     pub new_vm: Option<String>,
     /// Until this time, `GET /v1/backup-files/{job}` has the files.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub files_until: Option<Timestamp>,
     /// The pool has the report of the drill with the job's number.
     pub has_report: bool,

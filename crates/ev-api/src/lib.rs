@@ -38,6 +38,7 @@ pub mod rights;
 pub mod route;
 pub mod routes;
 pub mod schedule;
+mod schemas;
 pub mod sensor;
 pub mod site;
 pub mod snapshot;

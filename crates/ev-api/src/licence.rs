@@ -21,6 +21,7 @@ const PUBLIC_KEY: &str = match option_env!("EVENKEEL_LICENCE_KEY") {
 pub struct Licence {
     pub holder: String,
     /// The last day.
+    #[schemars(with = "crate::schemas::Date")]
     pub ends: Date,
     /// Ed25519, in Base64.
     pub signature: String,

@@ -143,6 +143,7 @@ pub struct MaintenanceView {
     pub stage: MaintenanceStage,
     pub purpose: MaintenancePurpose,
     /// When this stage began.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub since: Timestamp,
     /// The job that shows how the host leaves.
     pub job: u64,

@@ -28,6 +28,7 @@ pub struct OtherPoolView {
     pub addresses: Vec<SocketAddr>,
     pub fingerprint: String,
     /// When one of its hosts last answered. Absent: none has answered since this host's evd was started.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub heard: Option<Timestamp>,
     /// Why it does not answer now. Absent: it does.
     pub trouble: Option<String>,

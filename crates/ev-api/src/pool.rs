@@ -28,6 +28,7 @@ pub struct PoolCreated {
     /// The administrator's token: shown once, kept only as a hash.
     pub token: String,
     /// When the token ends.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub token_expires: jiff::Timestamp,
     /// Certificates of the authorities that sign those of the API, PEM. Programs need all of them; browsers only that of `/v1/certificate`.
     pub authority_certificate: String,
@@ -154,6 +155,7 @@ pub struct JoinTokenRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinToken {
     pub token: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub expires: jiff::Timestamp,
 }
 
@@ -256,6 +258,7 @@ pub struct TokenView {
     pub id: String,
     pub name: String,
     /// Absent for one that was made before that was kept.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub created: Option<jiff::Timestamp>,
     #[serde(default = "administrator")]
     pub role: Role,
@@ -263,12 +266,14 @@ pub struct TokenView {
     /// while the VM has the label `shop`. Absent: the whole pool.
     pub vm: Option<String>,
     /// When it ends. Absent for one that was made before tokens ended.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub expires: Option<jiff::Timestamp>,
     /// The only networks in which it works. Empty: everywhere.
     #[serde(default)]
     pub from: Vec<String>,
     /// When it was last used, as of some minutes ago. Absent: never, as far as the pool knows.
     #[serde(default)]
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_used: Option<jiff::Timestamp>,
     #[serde(default)]
     pub last_used_from: Option<IpAddr>,
@@ -281,6 +286,7 @@ pub struct TokenView {
 pub struct TokenCreated {
     pub token: String,
     /// When it ends.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub expires: jiff::Timestamp,
 }
 

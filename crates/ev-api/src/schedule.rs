@@ -48,8 +48,10 @@ pub struct ScheduleView {
     /// Its retention, in words. Empty for drills.
     pub keeps: String,
     /// The next regular run.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub next: Timestamp,
     /// When the last good run ended, for the VM where that is longest ago. Absent: a VM has had none.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_good: Option<Timestamp>,
     /// The number of its good snapshots or backups.
     pub copies: usize,

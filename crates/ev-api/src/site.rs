@@ -73,6 +73,7 @@ pub struct StandbySiteView {
     /// Absent: it has not used its token yet.
     pub every_s: Option<u64>,
     /// Its last request. Absent: none has reached this host since it started.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub heard: Option<Timestamp>,
     /// As it has last reported them.
     pub copies: Vec<StandbyCopyView>,
@@ -85,6 +86,7 @@ pub struct StandbyCopyView {
     pub site: String,
     pub state: CopyState,
     /// The instant of its newest state.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub taken: Option<Timestamp>,
 }
 
@@ -118,6 +120,7 @@ pub struct SiteVmView {
     pub source: Option<String>,
     pub state: CopyState,
     /// The instant of the newest state that has arrived.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub taken: Option<Timestamp>,
     /// Its disks have the data with which it last ran on this site.
     pub has_own_data: bool,

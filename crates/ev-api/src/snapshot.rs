@@ -13,6 +13,7 @@ pub struct SnapshotView {
     pub vm: String,
     pub name: String,
     /// The instant.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub taken: Timestamp,
     /// Why programs in the guest may find work that they had not finished, as after a power failure. Absent: the guest's file systems were at rest.
     #[serde(default)]

@@ -32,6 +32,7 @@ pub enum Line {
     /// Everything. It comes first, and again whenever the changes are not known: forget all that came before.
     Whole {
         at: String,
+        #[schemars(with = "crate::schemas::Timestamp")]
         time: Timestamp,
         #[serde(deserialize_with = "known")]
         objects: Vec<Object>,
@@ -48,9 +49,16 @@ pub enum Line {
     /// Something has happened.
     Event { at: String, event: EventView },
     /// What the VMs do and cost, once a second. Their objects don't change by it.
-    Figures { time: Timestamp, vms: Vec<VmFigures> },
+    Figures {
+        #[schemars(with = "crate::schemas::Timestamp")]
+        time: Timestamp,
+        vms: Vec<VmFigures>,
+    },
     /// Nothing else was to be told for a second.
-    Beat { time: Timestamp },
+    Beat {
+        #[schemars(with = "crate::schemas::Timestamp")]
+        time: Timestamp,
+    },
     /// Of a newer version.
     #[serde(other)]
     Other,

@@ -88,6 +88,7 @@ fn is_of_host(certificate: &CertificateDer<'_>) -> bool {
 /// # Errors
 /// The cryptography provider offers no usable protocol version (never, with the one that is built in).
 pub fn client_config(fingerprint: Fingerprint) -> Result<Arc<ClientConfig>, Error> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, and stays (ADR 106)")]
     let provider: Arc<CryptoProvider> = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
     let config = ClientConfig::builder_with_provider(provider)

@@ -27,6 +27,7 @@ pub struct UpdatesView {
     pub count: usize,
     /// The host could not fetch all lists, so there can be more.
     pub is_incomplete: bool,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub looked: jiff::Timestamp,
 }
 

@@ -39,6 +39,7 @@ pub struct UserView {
     #[serde(default)]
     pub has_second_factor: bool,
     /// Until when the user can set a password with an invitation. Absent: there is none.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub invited_until: Option<Timestamp>,
     pub sessions: Vec<SessionView>,
     /// Whether the user can only look, because this question has come through the console of another pool.
@@ -51,7 +52,9 @@ pub struct UserView {
 pub struct SessionView {
     /// The address that the user signed in from, and the pool whose console was between.
     pub from: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub since: Timestamp,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ends: Timestamp,
 }
 
@@ -63,6 +66,7 @@ pub struct UserInvited {
     /// The address at which the console takes this invitation. Absent: the host is of an older version.
     #[serde(default)]
     pub link: Option<String>,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub expires: Timestamp,
 }
 
@@ -104,6 +108,7 @@ pub struct SignedIn {
     pub token: String,
     /// To be kept for the next time: see [`SignIn::browser`]. Empty if the user has not given a password.
     pub browser: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub ends: Timestamp,
     /// A role of the user requires a second factor. Until there is one, the user can only set it up.
     #[serde(default)]

@@ -296,6 +296,7 @@ pub struct VmView {
     pub troubles: Vec<String>,
     /// The instant of its last good backup.
     #[serde(default)]
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_backup: Option<jiff::Timestamp>,
     #[serde(default)]
     pub backup_state: BackupState,
@@ -303,6 +304,7 @@ pub struct VmView {
     pub boot_proof: BootProof,
     /// The end of the last drill in which one of its backups has booted.
     #[serde(default)]
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub last_proven_boot: Option<jiff::Timestamp>,
     #[serde(default, skip_serializing_if = "crate::site::VmSitesView::is_empty")]
     pub sites: crate::site::VmSitesView,
@@ -468,6 +470,7 @@ pub struct DiskView {
     pub comparison: Option<ComparisonView>,
     /// Set when the last whole comparison is overdue, or was never made: since then nobody knows whether the replicas are still alike.
     #[serde(default)]
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub not_compared_since: Option<jiff::Timestamp>,
     pub read_bytes: u64,
     pub write_bytes: u64,
@@ -486,6 +489,7 @@ pub struct ComparisonView {
     pub repaired_bytes: u64,
     /// Whether it got to the end.
     pub complete: bool,
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub ended: Option<jiff::Timestamp>,
     /// Where the replicas differed: the first places.
     #[serde(default)]
@@ -535,6 +539,7 @@ pub struct Revert {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reverted {
     /// When the oldest of the states was kept, if it was kept for a copy.
+    #[schemars(with = "Option<crate::schemas::Timestamp>")]
     pub kept_at: Option<jiff::Timestamp>,
 }
 
@@ -572,8 +577,10 @@ pub struct CreatedVm {
 pub struct DeletedVmView {
     pub uuid: Uuid,
     pub name: String,
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub deleted: jiff::Timestamp,
     /// When the disks are removed for good.
+    #[schemars(with = "crate::schemas::Timestamp")]
     pub kept_until: jiff::Timestamp,
     /// It has the only copy of data that is newer than a person's own file or device. So only a person's order removes it.
     #[serde(default)]

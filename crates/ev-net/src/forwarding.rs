@@ -15,16 +15,16 @@ impl Links {
     pub async fn forget(&self, bridge: &str, mac: MacAddress) -> Result<(), LinksError> {
         let of_bridge = NeighbourAttribute::Controller(self.get(bridge).await?.index);
         let of_address = NeighbourAttribute::LinkLayerAddress(mac.0.to_vec());
-        let all = self.handle.neighbours().get().set_address_family(AddressFamily::Bridge).execute();
+        let all = self.handle.neighbour().dump().match_family(AddressFamily::Bridge).execute();
         let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(kernel(Action::LookAt, bridge))?;
         for mut entry in all {
             let is_learned = matches!(entry.header.state, NeighbourState::Reachable | NeighbourState::Stale);
             if is_learned && entry.attributes.contains(&of_bridge) && entry.attributes.contains(&of_address) {
                 entry.header.flags = NeighbourFlags::Controller;
                 entry.attributes.retain(|one| *one == of_address || matches!(one, NeighbourAttribute::Vlan(_)));
-                match self.handle.neighbours().del(entry).execute().await {
+                match self.handle.neighbour().del(entry).execute().await {
                     // It has expired or moved meanwhile.
-                    Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -libc::ENOENT => {}
+                    Err(rtnetlink::Error::NetlinkError(error)) if error.code == -libc::ENOENT => {}
                     other => other.map_err(kernel(Action::Configure, bridge))?,
                 }
             }

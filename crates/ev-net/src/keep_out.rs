@@ -33,7 +33,7 @@ impl Links {
         }
         let interface = LinkMacVlan::new(&keeper, link.index, MacVlanMode::Private).build();
         match self.handle.link().add(interface).execute().await {
-            Err(rtnetlink::Error::NetlinkError(error)) if error.raw_code() == -libc::EBUSY => {
+            Err(rtnetlink::Error::NetlinkError(error)) if error.code == -libc::EBUSY => {
                 Err(LinksError::InUse { name: name.to_owned() })
             }
             added => added.map_err(not_made(&keeper, "MACVLAN interfaces", "macvlan")),

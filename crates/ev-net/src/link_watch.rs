@@ -62,7 +62,8 @@ impl LinkWatch {
             loop {
                 tokio::select! {
                     message = messages.next() => match message {
-                        Some((message, _)) => apply(&sender, message.payload),
+                        Some(Ok((message, _))) => apply(&sender, message.payload),
+                        Some(Err(error)) => tracing::warn!(%error, "could not follow the changes of the host's interfaces"),
                         None => break,
                     },
                     _ = rereads.tick() => match read_all(&handle).await {
@@ -98,7 +99,7 @@ fn replace(states: &mut States, all: States) -> bool {
 
 async fn read_all(handle: &Handle) -> io::Result<States> {
     let links: Vec<LinkMessage> =
-        handle.link().get().execute().try_collect().await.map_err(|error| io::Error::other(error.to_string()))?;
+        handle.link().dump().execute().try_collect().await.map_err(|error| io::Error::other(error.to_string()))?;
     Ok(links.iter().filter_map(|link| Some((link_name(link)?, watched(link)))).collect())
 }
 

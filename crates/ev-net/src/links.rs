@@ -158,7 +158,7 @@ impl Links {
         if is_own && ipv4_guards(name).next().is_some() && self.address_of(name).await?.is_none() {
             quiet_ipv4(name);
         }
-        let settings = LinkUnspec::new_with_index(bridge.index).mtu(mtu).up();
+        let settings = LinkUnspec::new_with_ifindex(bridge.index).mtu(mtu).up();
         self.configure(settings, name).await?;
         Ok(made)
     }
@@ -219,9 +219,9 @@ impl Links {
         quiet_ipv6(tap.name());
         let mut address = mac.0;
         address[0] = 0xfe;
-        let settings = LinkUnspec::new_with_index(link.index).address(address.to_vec()).mtu(bridge.mtu);
+        let settings = LinkUnspec::new_with_ifindex(link.index).address(address.to_vec()).mtu(bridge.mtu);
         self.configure(settings, tap.name()).await?;
-        let settings = LinkUnspec::new_with_index(link.index).controller(bridge.index).up();
+        let settings = LinkUnspec::new_with_ifindex(link.index).controller(bridge.index).up();
         self.configure(settings, tap.name()).await
     }
 
@@ -231,7 +231,7 @@ impl Links {
     /// This process is not root.
     pub async fn remove(&self, name: &str) -> Result<(), LinksError> {
         let Some(link) = self.find(name).await? else { return Ok(()) };
-        match self.handle.link().del(link.index).execute().await {
+        match self.handle.link().del_ifindex(link.index).execute().await {
             Err(rtnetlink::Error::NetlinkError(error)) if is_absent(&error) => Ok(()),
             other => other.map_err(kernel(Action::Remove, name)),
         }
@@ -244,7 +244,7 @@ impl Links {
     pub async fn addresses(&self) -> Result<Vec<(String, IpAddr)>, LinksError> {
         let links = self.all().await?;
         let look = kernel(Action::LookAt, "the host's addresses");
-        let addresses: Vec<_> = self.handle.address().get().execute().try_collect().await.map_err(look)?;
+        let addresses: Vec<_> = self.handle.address().dump().execute().try_collect().await.map_err(look)?;
         let name = |index: u32| {
             let link = links.iter().find(|link| link.header.index == index)?;
             link_name(link)
@@ -293,7 +293,7 @@ impl Links {
 
     pub(crate) async fn all(&self) -> Result<Vec<LinkMessage>, LinksError> {
         let look = kernel(Action::LookAt, "the host's interfaces");
-        self.handle.link().get().execute().try_collect().await.map_err(look)
+        self.handle.link().dump().execute().try_collect().await.map_err(look)
     }
 
     async fn name_of(&self, index: u32) -> Result<String, LinksError> {
@@ -317,7 +317,7 @@ impl Links {
         if !is_name(name) {
             return Err(LinksError::BadName { name: name.to_owned() });
         }
-        match self.handle.link().get().match_name(name).execute().try_next().await {
+        match self.handle.link().dump().match_name(name).execute().try_next().await {
             Ok(message) => Ok(message.map(|message| read_link(&message))),
             Err(rtnetlink::Error::NetlinkError(error)) if is_absent(&error) => Ok(None),
             Err(error) => Err(kernel(Action::LookAt, name)(error)),
@@ -358,18 +358,18 @@ pub(crate) fn link_name(message: &LinkMessage) -> Option<String> {
 }
 
 fn is_absent(error: &ErrorMessage) -> bool {
-    error.raw_code() == -libc::ENODEV
+    error.code == -libc::ENODEV
 }
 
 fn is_there(error: &ErrorMessage) -> bool {
-    error.raw_code() == -libc::EEXIST
+    error.code == -libc::EEXIST
 }
 
 pub(crate) fn kernel(action: Action, name: &str) -> impl FnOnce(rtnetlink::Error) -> LinksError {
     let name = name.to_owned();
     move |error| {
         let source = match error {
-            rtnetlink::Error::NetlinkError(error) => io::Error::from_raw_os_error(-error.raw_code()),
+            rtnetlink::Error::NetlinkError(error) => io::Error::from_raw_os_error(-error.code),
             other => io::Error::other(other.to_string()),
         };
         LinksError::Kernel { action, name, source }
@@ -384,7 +384,7 @@ pub(crate) fn not_made(
 ) -> impl FnOnce(rtnetlink::Error) -> LinksError {
     let name = name.to_owned();
     move |error| match error {
-        rtnetlink::Error::NetlinkError(error) if error.raw_code() == -libc::EOPNOTSUPP => {
+        rtnetlink::Error::NetlinkError(error) if error.code == -libc::EOPNOTSUPP => {
             LinksError::NoModule { makes, module }
         }
         other => kernel(Action::Create, &name)(other),

@@ -61,7 +61,7 @@ impl Links {
         let port = |link: &LinkMessage| {
             let (bridge, remote) = (controller(link).and_then(name), remote(link));
             let is_port = bridge.is_some() || remote.is_some();
-            Some(FoundPort { name: link_name(link)?, bridge, remote }).filter(|_| is_port)
+            is_port.then_some(FoundPort { name: link_name(link)?, bridge, remote })
         };
         Ok(links.iter().filter_map(port).collect())
     }
@@ -91,7 +91,7 @@ impl Links {
         // This stays in force while the interface is out of the bridge. Otherwise a router could give the host an
         // address there.
         quiet_ipv6(name);
-        let settings = LinkUnspec::new_with_index(link.index).controller(bridge.index).up();
+        let settings = LinkUnspec::new_with_ifindex(link.index).controller(bridge.index).up();
         self.configure(settings, name).await
     }
 
@@ -105,7 +105,7 @@ impl Links {
                 // Otherwise a router could give the host an address on this interface. An uplink with an address can't
                 // be put back into a bridge.
                 quiet_ipv6(name);
-                self.configure(LinkUnspec::new_with_index(link.index).nocontroller(), name).await
+                self.configure(LinkUnspec::new_with_ifindex(link.index).nocontroller(), name).await
             }
             Some(_) | None => Ok(()),
         }
@@ -130,7 +130,7 @@ impl Links {
         if link.mtu >= mtu {
             return Ok(());
         }
-        self.configure(LinkUnspec::new_with_index(link.index).mtu(mtu), name).await
+        self.configure(LinkUnspec::new_with_ifindex(link.index).mtu(mtu), name).await
     }
 
     /// Whether [`Self::ensure_vlan`] can make this VLAN.
@@ -157,7 +157,7 @@ impl Links {
         self.check_vlan(parent, vlan).await?;
         let (name, link) = (vlan_name(parent, vlan), self.get(parent).await?);
         // While the parent is switched off, the VLAN has no carrier.
-        self.configure(LinkUnspec::new_with_index(link.index).up(), parent).await?;
+        self.configure(LinkUnspec::new_with_ifindex(link.index).up(), parent).await?;
         if self.find(&name).await?.is_none() {
             let made = self.handle.link().add(LinkVlan::new(&name, link.index, vlan).build()).execute().await;
             made.map_err(not_made(&name, "VLANs", "8021q"))?;
@@ -190,7 +190,7 @@ impl Links {
         added.map_err(not_made(name, "VXLAN tunnels", "vxlan"))?;
         quiet_ipv6(name);
         // If a port is switched on before it enters a bridge, the bridge forwards its frames at once.
-        self.configure(LinkUnspec::new_with_index(self.get(name).await?.index).up(), name).await
+        self.configure(LinkUnspec::new_with_ifindex(self.get(name).await?.index).up(), name).await
     }
 
     /// The interface to which a tunnel must be bound. Then its frames never use another network, even if the route of

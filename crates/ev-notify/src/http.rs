@@ -271,6 +271,7 @@ fn tls(is_used: bool, authority: Option<&str>) -> Result<ClientConfig, String> {
         let certificate = CertificateDer::from_pem_slice(authority.as_bytes()).map_err(|error| unreadable(&error))?;
         roots.add(certificate).map_err(|error| unreadable(&error))?;
     }
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, and stays (ADR 106)")]
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| format!("TLS can't be used: {error}"))?;

@@ -492,6 +492,7 @@ async fn ask_as_host_of(
     let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate(authority.certificate_pem())).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, and stays (ADR 106)")]
     let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -122,7 +122,7 @@ impl Sender {
 
 /// As RFC 2579 has it: the year, the other parts, tenths of a second, and no difference to UTC.
 pub fn time(at: Timestamp) -> Value {
-    let at = at.to_zoned(jiff::tz::TimeZone::UTC);
+    let at = at.to_zoned_datetime(jiff::tz::TimeZone::UTC);
     let year = u16::try_from(at.year()).unwrap_or_default().to_be_bytes();
     let rest = [at.month(), at.day(), at.hour(), at.minute(), at.second()].map(|part| u8::try_from(part).unwrap_or(0));
     let tenths = u8::try_from(at.millisecond() / 100).unwrap_or(0);

@@ -33,6 +33,7 @@ fn authority(all: &[&str]) -> WebAuthorityPapers {
 fn browser(trusted: &str, protocols: &[&[u8]]) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(trusted.as_bytes()).unwrap()).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange, and stays (ADR 106)")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let mut config = builder.with_root_certificates(roots).with_no_client_auth();

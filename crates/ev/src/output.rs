@@ -74,7 +74,7 @@ fn trim_lines(text: &str) -> String {
 
 /// Local time, RFC 3339, whole seconds.
 pub fn time(stamp: Timestamp) -> String {
-    stamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
+    stamp.to_zoned_datetime(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string()
 }
 
 /// A number of bytes with a binary unit.

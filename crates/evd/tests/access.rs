@@ -232,7 +232,7 @@ async fn a_caller_who_can_not_give_roles_can_not_give_labels_to_vms() {
 async fn a_token_ends_at_its_time() {
     let host = Host::start(1);
     let created = host.create_pool().await;
-    let days = (created.token_expires - jiff::Timestamp::now()).total(jiff::Unit::Hour).unwrap() / 24.0;
+    let days = (created.token_expires - jiff::Timestamp::now()).as_secs_f64() / 86_400.0;
     assert!((89.0..=90.0).contains(&days), "{days}");
     let token = TokenCreate { valid_s: Some(2), ..TokenCreate::default() };
     let short = host.remote(&host.local().ask(CreateToken { token }).await.unwrap().token);

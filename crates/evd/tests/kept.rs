@@ -76,7 +76,7 @@ async fn a_deleted_vm_is_restored_with_its_disks_until_it_is_purged() {
     })
     .await;
     assert_eq!((listed.name.as_str(), listed.hosts.as_slice()), ("db01", ["host1".to_owned()].as_slice()));
-    assert_eq!((listed.kept_until - listed.deleted).total(jiff::Unit::Hour).unwrap(), 24.0);
+    assert_eq!(listed.kept_until - listed.deleted, jiff::SignedDuration::from_hours(24));
 
     let restore = VmRestore { name: Some("db02".to_owned()) };
     let restored: VmView = client.ask(RestoreVm { vm: "db01".to_owned(), how: restore }).await.unwrap();

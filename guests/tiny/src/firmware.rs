@@ -40,9 +40,8 @@ pub fn read_entry(number: u16) -> io::Result<Option<String>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         bytes => bytes?,
     };
-    let text = bytes.get(DESCRIPTION_OFFSET..).unwrap_or_default().chunks_exact(2);
-    let text: Vec<u16> =
-        text.map(|unit| u16::from_le_bytes([unit[0], unit[1]])).take_while(|unit| *unit != 0).collect();
+    let (units, _) = bytes.get(DESCRIPTION_OFFSET..).unwrap_or_default().as_chunks();
+    let text: Vec<u16> = units.iter().map(|unit| u16::from_le_bytes(*unit)).take_while(|unit| *unit != 0).collect();
     Ok(Some(String::from_utf16_lossy(&text)))
 }
 

@@ -108,7 +108,7 @@ fn dirty(count: usize, period: Duration) {
     let mut pages: Vec<Page> = vec![[1; PAGE_WORDS]; count];
     println!("EVENKEEL-GUEST dirties {count} pages");
     let mut next = Instant::now();
-    for round in 0_u64.. {
+    for round in 0..=u64::MAX {
         for page in &mut pages {
             page[0] = round;
         }

@@ -104,7 +104,7 @@ fn spoil_pages(memory: &Path, found: impl Fn() -> bool) {
     let mut page = [0; 4096];
     for number in 0..pages {
         file.read_exact_at(&mut page, number * 4096).expect("it is there");
-        let words = page.chunks_exact(8).map(|word| u64::from_ne_bytes(word.try_into().expect("8 bytes")));
+        let words = page.as_chunks().0.iter().map(|word| u64::from_ne_bytes(*word));
         if words.clone().zip(words.skip(1)).all(|(first, second)| second.wrapping_sub(first) == PATTERN_STEP) {
             file.write_all_at(&[0; 8], number * 4096 + 2048).expect("it is there");
         }

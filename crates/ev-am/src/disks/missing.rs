@@ -127,7 +127,7 @@ impl Slot {
 
 /// A file or device that a person has named stays where it is.
 pub(super) fn put_aside(spec: &DiskSpec) {
-    let replica = Some(&spec.replica).filter(|_| spec.owner == ReplicaOwner::Evenkeel);
+    let replica = (spec.owner == ReplicaOwner::Evenkeel).then_some(&spec.replica);
     for path in std::iter::once(&spec.metadata).chain(replica).filter(|path| path.exists()) {
         let aside = storage::free_name(path);
         if let Err(error) = std::fs::rename(path, &aside) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub struct Keep {
 }
 
 /// Names the hour, the day, the week and the month of a time.
-fn periods(time: &Zoned) -> [(i16, i16); 4] {
+fn periods(time: &ZonedDateTime) -> [(i16, i16); 4] {
     let (year, day, week) = (time.year(), time.day_of_year(), time.date().iso_week_date());
     let hour = day * 24 + i16::from(time.hour());
     [(year, hour), (year, day), (week.year(), i16::from(week.week())), (year, i16::from(time.month()))]

@@ -4,7 +4,7 @@ use std::fmt;
 
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 use serde::{Deserialize, Serialize};
 
 use super::weekdays;
@@ -226,9 +226,9 @@ impl fmt::Display for Timing {
     }
 }
 
-pub(super) fn local(unix_ms: u64, zone: &TimeZone) -> Zoned {
+pub(super) fn local(unix_ms: u64, zone: &TimeZone) -> ZonedDateTime {
     let stamp = i64::try_from(unix_ms).ok().and_then(|unix_ms| Timestamp::from_millisecond(unix_ms).ok());
-    stamp.unwrap_or(Timestamp::MAX).to_zoned(zone.clone())
+    stamp.unwrap_or(Timestamp::MAX).to_zoned_datetime(zone.clone())
 }
 
 #[cfg(test)]

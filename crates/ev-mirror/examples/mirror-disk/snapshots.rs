@@ -27,7 +27,7 @@ pub fn take_when_asked(disk: Arc<Disk>, socket: &Path) -> Result<()> {
     let asked = beside(".snapshot");
     let mut holds = File::create(beside(".holds")).context("making the file for the holds")?;
     std::thread::spawn(move || {
-        for number in 1.. {
+        for number in 1..=u128::MAX {
             while !asked.exists() {
                 std::thread::sleep(LOOK_INTERVAL);
             }

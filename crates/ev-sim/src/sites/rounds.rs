@@ -104,7 +104,7 @@ impl World {
         let state = &self.sites[source].state;
         let (host, base) = sites::host_for(state, snapshot, plan.base, is_online)?;
         let hardware = Described::of(state, &state.vms[&VM], &state.snapshots[&snapshot].config);
-        Some(Offer { snapshot, host, base, stance: plan.stance, hardware }).filter(|_| !self.fails(50))
+        (!self.fails(50)).then_some(Offer { snapshot, host, base, stance: plan.stance, hardware })
     }
 
     /// `None`: the attempt is over.

@@ -258,6 +258,7 @@ pub fn peer_of_certificates(certificates: Option<&[CertificateDer<'_>]>) -> Resu
     Peer::of_certificate(certificates.and_then(<[_]>::first).ok_or(NotAMember)?)
 }
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, and stays (ADR 106)")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

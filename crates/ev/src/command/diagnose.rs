@@ -7,7 +7,7 @@ use ev_api::client::Client;
 use ev_api::diagnostics::{ContentView, DiagnosticsAsked, DiagnosticsView};
 use ev_api::routes::{DownloadDiagnostics, ShowDiagnostics};
 use indicatif::ProgressBar;
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde::Serialize;
 
 use super::own_evd;
@@ -92,7 +92,7 @@ async fn of_pool(global: &Global) -> Result<(DiagnosticsView, Client), Failure> 
 
 fn of_machine() -> DiagnosticsView {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
-    DiagnosticsView::new(&name, Zoned::now().date(), vec![name.clone()])
+    DiagnosticsView::new(&name, ZonedDateTime::now().date(), vec![name.clone()])
 }
 
 /// It is written only when all of it is here: half a part would make the rest of the file unreadable.

@@ -7,7 +7,7 @@ use ev_api::diagnostics::{DiagnosticsAsked, DiagnosticsView};
 use ev_api::{ApiError, ErrorCode};
 use ev_core::pool::{Member as PoolMember, PoolState};
 use ev_wire::peer::{PeerRequest, PeerResponse};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde_json::{Value, json};
 
 use super::alerts::events;
@@ -21,7 +21,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn show(call: &Call) -> DiagnosticsView {
     let members = call.state().members.values().map(|member| member.name.clone()).collect();
-    DiagnosticsView::new(&call.member.pool_name, Zoned::now().date(), members)
+    DiagnosticsView::new(&call.member.pool_name, ZonedDateTime::now().date(), members)
 }
 
 /// This host's part.

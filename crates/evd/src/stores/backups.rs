@@ -94,7 +94,7 @@ impl Backups {
         let mut open: Vec<_> = open.map(|(key, (asked, _))| (asked.elapsed(), key.clone())).collect();
         open.sort();
         for (rested, key) in open.iter().skip(BROWSED_MAX - 1) {
-            tasks.remove(Some(key).filter(|_| *rested > RESTED_MIN)?);
+            tasks.remove((*rested > RESTED_MIN).then_some(key)?);
         }
         Some((Uuid::new_v4(), name))
     }

@@ -89,7 +89,7 @@ pub fn put_aside(folder: &Path, log: &Path, why: Stranger) -> io::Result<PathBuf
     let name = identity(folder).map_or_else(|| id.to_owned(), |identity| identity.vm.name);
     // A full disk must not stop this: without the file the alert gives no reason.
     let _ = durable::replace(&folder.join("found.json"), &serde_json::to_vec(&Found { name, why })?);
-    let to = orphans(vms).join(format!("{}-{id}", jiff::Zoned::now().strftime("%Y-%m-%d-%H%M%S")));
+    let to = orphans(vms).join(format!("{}-{id}", jiff::ZonedDateTime::now().strftime("%Y-%m-%d-%H%M%S")));
     std::fs::create_dir_all(orphans(vms))?;
     std::fs::rename(folder, &to)?;
     durable::sync_folder(&orphans(vms))?;

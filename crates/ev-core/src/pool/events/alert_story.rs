@@ -191,7 +191,7 @@ impl<'a> Causes<'a> {
             let suffering = match kind {
                 AlertKind::DisksOutOfReach { vm, .. } | AlertKind::VmStuck { vm, .. } => Some(*vm),
                 AlertKind::VmTrouble { vm, host: name, trouble, .. } if About::of(trouble) == About::OwnStorage => {
-                    Some(*vm).filter(|_| *name == self.state.member_name(host))
+                    (*name == self.state.member_name(host)).then_some(*vm)
                 }
                 _ => kind.lacking_vm(),
             };

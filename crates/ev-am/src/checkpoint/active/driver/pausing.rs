@@ -149,7 +149,7 @@ impl Driver {
         }
         if let Some(work) = self.work.as_mut().filter(|work| work.session() == session) {
             // A move is over before an alert would help.
-            self.troubles.note_tracking(Some(capture.tracker().tracking()).filter(|_| !self.aim.is_moving()));
+            self.troubles.note_tracking((!self.aim.is_moving()).then(|| capture.tracker().tracking()));
             work.captured(capture, checkpoint.epoch.pages.copies());
             let sent = work.shipper().map(|shipper| shipper.epoch(epoch, Box::new(checkpoint.epoch)));
             if !matches!(sent, Some(Ok(()))) {
