@@ -47,7 +47,7 @@ impl std::fmt::Debug for PoolAuthority {
 /// # Errors
 /// When the system gives no randomness.
 pub fn create_authority(pool: PoolId) -> Result<PoolAuthority, AuthorityError> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = authority_params(pool).self_signed(&key)?;
     Ok(PoolAuthority { pool, certificate_pem: certificate.pem(), certificate: certificate.der().clone(), key })
 }
@@ -132,7 +132,7 @@ pub struct NewKey {
 /// # Errors
 /// When the system gives no randomness.
 pub fn new_key_and_request() -> Result<NewKey, AuthorityError> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let request = CertificateParams::new(Vec::<String>::new())?.serialize_request(&key)?;
     Ok(NewKey { key_pem: key.serialize_pem(), request_pem: request.pem()? })
 }
@@ -203,7 +203,7 @@ pub struct SelfSigned {
 /// # Errors
 /// When the system gives no randomness.
 pub fn self_signed(dns_name: &str) -> Result<SelfSigned, AuthorityError> {
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let mut params = long_lived(dns_name);
     params.subject_alt_names = vec![SanType::DnsName(Ia5String::try_from(dns_name)?)];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -222,4 +222,9 @@ fn long_lived(name: &str) -> CertificateParams {
 
 pub(super) fn random_serial() -> SerialNumber {
     SerialNumber::from_slice(uuid::Uuid::new_v4().as_bytes())
+}
+
+/// The library's default kind changes between its releases, and members check signatures of this kind alone.
+pub(super) fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }

@@ -17,7 +17,7 @@ use rustls::sign::CertifiedKey;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::authority::random_serial;
+use super::authority::{new_key, random_serial};
 use super::{AuthorityError, tls};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -49,7 +49,7 @@ pub fn web_authority(
     names: &BTreeSet<String>,
     unix_ms: u64,
 ) -> Result<WebAuthorityPapers, AuthorityError> {
-    let key = key.map_or_else(KeyPair::generate, KeyPair::from_pem)?;
+    let key = key.map_or_else(new_key, KeyPair::from_pem)?;
     // A browser that knows several authorities of one name would try the wrong one.
     let mark = blake3::hash(&key.subject_public_key_info()).to_hex();
     let mut params = lasting(unix_ms, AUTHORITY_LASTS);
@@ -107,7 +107,7 @@ pub fn web_certificate(
     let issuer_key = KeyPair::from_pem(&authority.key)?;
     let issuer_certificate =
         CertificateDer::from_pem_slice(authority.certificate.as_bytes()).map_err(|_| AuthorityError::BadAuthority)?;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let mut params = lasting(unix_ms, CERTIFICATE_LASTS);
     params.serial_number = Some(random_serial());
     params.subject_alt_names = names
