@@ -8,7 +8,7 @@
 //! `ev_core::pool` says what the state is then, and how the members that were left behind are kept apart. The file goes last, so a start that
 //! is interrupted is done again. `histories` compares the pools of hosts that meet again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -17,7 +17,8 @@ use ev_core::features::FeatureLevel;
 use ev_core::ids::MemberId;
 use ev_core::pool::{NUMBERS_LEFT_FREE, PoolState};
 use ev_storage::durable;
-use openraft::{BasicNode, CommittedLeaderId, Membership};
+use openraft::Membership;
+use openraft::vote::leader_id_adv::CommittedLeaderId;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -108,7 +109,7 @@ pub(crate) fn carry_out(dir: &Path, me: MemberId, supports: FeatureLevel) -> Res
         }
         let own = latest.state.members.get(&me).ok_or(AloneError::NotInState)?;
         let nodes = BTreeMap::from([(me.0, node_of(&addresses(own)))]);
-        let group = Membership::<u64, BasicNode>::new(vec![BTreeSet::from([me.0])], nodes);
+        let group = Membership::from(nodes);
         latest.last = Some(next_place(&latest, vote, me));
         latest.membership = StoredMembership::new(latest.last, group);
         store::begin_anew(&path, &latest.into_snapshot())?;
@@ -122,7 +123,7 @@ pub(crate) fn carry_out(dir: &Path, me: MemberId, supports: FeatureLevel) -> Res
 fn next_place(latest: &Latest, vote: Option<Vote>, me: MemberId) -> LogId {
     let known = latest.last.map(|last| last.leader_id.term).max(vote.map(|vote| vote.leader_id.term));
     let index = latest.last.map_or(0, |last| last.index + 1);
-    LogId::new(CommittedLeaderId::new(known.unwrap_or_default() + 1, me.0), index)
+    LogId::new(CommittedLeaderId { term: known.unwrap_or_default() + 1, node_id: me.0 }, index)
 }
 
 /// Keeps the database as it was, beside the new one.

@@ -1,14 +1,14 @@
 //! Answers the messages of the consensus library, after checks that the library leaves out.
 
-use ev_wire::identity::{Peer, Role};
+use ev_wire::identity::Peer;
 use ev_wire::peer::{PeerResponse, RaftKind};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest};
-use serde::Serialize;
+use openraft::raft::{AppendEntriesRequest, VoteRequest};
+use openraft::rt::WatchReceiver;
 use serde::de::DeserializeOwned;
 
-use crate::network::Canvass;
+use crate::election::REFUSAL_TIME;
+use crate::messages::{Appended, Canvass, SnapshotPart, answer_of};
 use crate::node::Shared;
-use crate::store::json;
 use crate::types::{TypeConfig, Vote};
 
 impl Shared {
@@ -22,25 +22,21 @@ impl Shared {
             return refusal;
         }
         match kind {
-            RaftKind::Append => match read::<AppendEntriesRequest<_>>(body) {
+            RaftKind::Append => match read::<AppendEntriesRequest<TypeConfig>>(body) {
                 Ok(message) if !is_of(from, message.vote) => not_the_sender(),
                 Ok(message) => self.append(message).await,
                 Err(unreadable) => unreadable,
             },
             RaftKind::Vote => match read::<Canvass>(body) {
-                Ok(canvass) if !is_of(from, canvass.request.vote) => not_the_sender(),
+                Ok(canvass) if !is_of(from, canvass.vote) => not_the_sender(),
                 Ok(canvass) => self.vote(from, canvass).await,
                 Err(unreadable) => unreadable,
             },
-            RaftKind::InstallSnapshot => match read::<InstallSnapshotRequest<_>>(body) {
+            RaftKind::InstallSnapshot => match read::<SnapshotPart>(body) {
                 Ok(message) if !is_of(from, message.vote) => not_the_sender(),
-                Ok(message) if self.me.role == Role::Host && from.role == Role::Quorum => {
-                    self.hear();
-                    self.take_from_quorum_server(message).await
-                }
                 Ok(message) => {
                     self.hear();
-                    answer_of(&self.raft.install_snapshot(message).await)
+                    self.take_part(from, message).await
                 }
                 Err(unreadable) => unreadable,
             },
@@ -49,7 +45,7 @@ impl Shared {
 
     async fn append(&self, message: AppendEntriesRequest<TypeConfig>) -> PeerResponse {
         let vote = message.vote;
-        let is_current = vote >= self.raft.metrics().borrow().vote;
+        let is_current = vote >= self.raft.metrics().borrow_watched().vote;
         if is_current && let Some(refusal) = self.find_contradiction(&message) {
             return refusal;
         }
@@ -63,16 +59,16 @@ impl Shared {
         if is_current {
             self.hear();
         }
-        let is_taken = matches!(answer, Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)));
+        let is_taken = matches!(answer, Ok(Ok(_)));
         if is_taken && complete.is_some() && self.log.last_log_id() >= complete {
             self.pulses.brought_up_to_date();
         }
-        answer_of(&answer)
+        answer_of(answer.map(|result| Appended::of(&result)))
     }
 
     /// What is committed never changes, unless members were set back. Then nothing may be overwritten here.
     fn find_contradiction(&self, message: &AppendEntriesRequest<TypeConfig>) -> Option<PeerResponse> {
-        let applied = self.raft.metrics().borrow().last_applied?;
+        let applied = self.raft.metrics().borrow_watched().last_applied?;
         let shown = message.prev_log_id.into_iter().chain(message.entries.iter().map(|entry| entry.log_id));
         let entry = self.log.contradiction(applied, shown)?;
         let text = format!(
@@ -87,16 +83,19 @@ impl Shared {
         Some(PeerResponse::Failed(text))
     }
 
-    async fn vote(&self, from: Peer, Canvass { request, shown }: Canvass) -> PeerResponse {
+    async fn vote(&self, from: Peer, Canvass { vote, last_log_id, shown }: Canvass) -> PeerResponse {
         if let Err(doubt) = self.pulses.judge(from.member, shown) {
             tracing::warn!(candidate = %from.member, "no vote: {doubt}");
             return PeerResponse::Failed(doubt.to_string());
         }
-        let answer = self.raft.vote(request).await;
+        // The library would refuse for its whole lease, unless the leader has handed over. This voter's own silence counts as that (ADR 107).
+        let followed = self.raft.metrics().borrow_watched().vote;
+        let leadership_transfer_from = (self.silence() >= REFUSAL_TIME).then_some(followed);
+        let answer = self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer_from }).await;
         if answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
             self.hear();
         }
-        answer_of(&answer)
+        answer_of(answer)
     }
 }
 
@@ -113,8 +112,4 @@ fn is_of(from: Peer, vote: Vote) -> bool {
 
 fn not_the_sender() -> PeerResponse {
     PeerResponse::Failed("refused: the message names another member as its sender".to_owned())
-}
-
-pub(crate) fn answer_of<A: Serialize>(answer: &A) -> PeerResponse {
-    PeerResponse::Raft { body: json(answer) }
 }

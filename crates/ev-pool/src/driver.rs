@@ -9,7 +9,7 @@ use ev_core::ids::MemberId;
 use ev_core::pulse::may_vote;
 use ev_wire::identity::Role;
 use ev_wire::peer::{PeerRequest, PeerResponse, Standing};
-use openraft::ServerState;
+use openraft::{Instant as _, ServerState};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -67,7 +67,7 @@ pub(crate) async fn drive_elections(shared: Arc<Shared>) {
         // A leader may have been heard while the others were asked.
         if stand && shared.silence() >= situation.silent {
             tracing::info!(member = %shared.me.member, "no leader: standing for election");
-            if shared.raft.trigger().elect().await.is_err() {
+            if shared.raft.trigger().elect(false).await.is_err() {
                 return;
             }
             // Time for the election; then it is tried again.
@@ -96,8 +96,7 @@ fn publish_leadership(shared: &Shared, metrics: &Metrics) {
     let leads = is_elected && shared.me.role == Role::Host && !shared.is_outdated();
     // A master that gives up its vote still leads for a moment.
     let alone = metrics.membership_config.voter_ids().all(|id| id == shared.me.member.0);
-    let confirmed =
-        alone || metrics.millis_since_quorum_ack.is_some_and(|ms| Duration::from_millis(ms) < CONFIRMED_MAX);
+    let confirmed = alone || metrics.last_quorum_acked.is_some_and(|at| at.elapsed() < CONFIRMED_MAX);
     if is_elected && confirmed {
         shared.pulses.brought_up_to_date();
     }

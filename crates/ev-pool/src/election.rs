@@ -42,6 +42,10 @@ pub const DETECTION_MIN: Duration = Duration::from_millis(400);
 pub const HURRIED: Duration = Duration::from_millis(325);
 /// The same for voters that vote early.
 pub const EARLY: Duration = Duration::from_millis(105);
+/// A voter refuses candidates for this long after it heard a leader.
+pub(crate) const REFUSAL_TIME: Duration = EARLY.saturating_sub(Duration::from_millis(3));
+/// How long a candidate waits for votes.
+pub(crate) const VOTE_TIME: Duration = HURRIED.saturating_sub(Duration::from_millis(5));
 /// A host that misses quick heartbeats has not heard the leader for at least this long. The leader can outlive its last one by 10 ms.
 const UNHEARD: Duration = Duration::from_millis(85);
 /// See [`ElectionTimes::spread`].

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ev_core::ids::MemberId;
 use ev_core::troubles::Answered;
 use ev_wire::peer::{PeerRequest, PeerResponse};
+use openraft::rt::WatchReceiver;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,7 +22,7 @@ impl Shared {
     pub(crate) fn stopped(&self) -> Option<String> {
         let failure = self.write_failure.borrow().clone();
         let failure = failure.map(|error| format!("it can't write its copy of the pool's state: {error}"));
-        failure.or_else(|| self.raft.metrics().borrow().running_state.as_ref().err().map(ToString::to_string))
+        failure.or_else(|| self.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string))
     }
 
     /// The answer of a member that has stopped. Its last standing would look like that of a working one.

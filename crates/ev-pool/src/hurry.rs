@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::election::VOTE_TIME;
 use crate::node::PoolNode;
-use crate::runtime::VOTE_TIME;
 
 /// A member hurries for this long after the pool master was last missed.
 const HURRY_TIME: Duration = Duration::from_millis(100);

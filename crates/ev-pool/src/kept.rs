@@ -12,19 +12,17 @@
 //! Without a signature, a quorum server could give a host any state.
 
 use std::collections::VecDeque;
-use std::io::Cursor;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use ev_core::pool::PoolState;
 use ev_wire::identity::{Role, Signature};
 use ev_wire::peer::{PeerRequest, PeerResponse};
-use openraft::storage::Snapshot;
 use serde::{Deserialize, Serialize};
 
 use crate::node::{Shared, WeakNode};
 use crate::store::{StoredSnapshot, Write, Writer, json};
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LogId, Snapshot};
 
 /// Begins each text that is signed, so that no signature is good for something else.
 const CONTEXT: &str = "evenkeel 2026-12 snapshot of the pool's state";
@@ -73,12 +71,12 @@ impl Kept {
     }
 
     /// As it is sent to another member.
-    pub(crate) fn get(&self) -> Option<Snapshot<TypeConfig>> {
+    pub(crate) fn get(&self) -> Option<Snapshot> {
         let kept = self.lock();
-        let mut handle = handle_of(kept.last.as_ref()?);
+        let mut handle = handle_of(kept.last.clone()?);
         let signature = kept.signature.as_ref().filter(|signed| Some(&signed.hash) == kept.hashes.back());
         if let Some(signed) = signature {
-            let data = handle.snapshot.get_mut();
+            let data = &mut handle.snapshot.data;
             data.push(b'\n');
             data.extend(json(signed));
         }
@@ -105,8 +103,9 @@ impl Kept {
     }
 }
 
-pub(crate) fn handle_of(snapshot: &StoredSnapshot) -> Snapshot<TypeConfig> {
-    Snapshot { meta: snapshot.meta.clone(), snapshot: Box::new(Cursor::new(snapshot.data.clone())) }
+pub(crate) fn handle_of(snapshot: StoredSnapshot) -> Snapshot {
+    let (last_log_id, last_membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
+    Snapshot { meta: openraft::SnapshotMeta { last_log_id, last_membership }, snapshot }
 }
 
 fn hash_of(snapshot: &StoredSnapshot) -> String {

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::{LogState, OptionalSend, RaftLogReader};
 
 use crate::store::{Contents, Write, Writer, json};
-use crate::types::{Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Log of one member.
 #[derive(Clone)]
@@ -68,15 +69,19 @@ impl RaftLogReader<TypeConfig> for Log {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, StorageError> {
+    ) -> io::Result<Vec<Entry>> {
         Ok(self.memory().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.memory().vote)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for Log {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let memory = self.memory();
         Ok(LogState { last_purged_log_id: memory.purged, last_log_id: memory.last_log_id() })
     }
@@ -85,30 +90,24 @@ impl RaftLogStorage<TypeConfig> for Log {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = json(vote);
-        let written = self.writer.durable(|done| Write::Vote { vote: bytes, done }).await;
-        written.map_err(|error| StorageIOError::write_vote(&error))?;
+        self.writer.durable(|done| Write::Vote { vote: bytes, done }).await?;
         self.memory().vote = Some(*vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.memory().vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        let sent = self.writer.send(Write::Committed { committed: json(&committed) }).await;
-        sent.map_err(|error| StorageIOError::write(&error))?;
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.writer.send(Write::Committed { committed: json(&committed) }).await?;
         self.memory().committed = committed;
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.memory().committed)
     }
 
-    async fn append<I>(&mut self, entries: I, done: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(&mut self, entries: I, done: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -116,24 +115,22 @@ impl RaftLogStorage<TypeConfig> for Log {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let bytes = entries.iter().map(|entry| (entry.log_id.index, json(entry))).collect();
         self.memory().entries.extend(entries.into_iter().map(|entry| (entry.log_id.index, entry)));
-        let sent = self.writer.send(Write::Append { entries: bytes, done }).await;
-        Ok(sent.map_err(|error| StorageIOError::write_logs(&error))?)
+        self.writer.send(Write::Append { entries: bytes, done }).await
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.memory().entries.split_off(&log_id.index);
-        let written = self.writer.durable(|done| Write::TruncateFrom { index: log_id.index, done }).await;
-        Ok(written.map_err(|error| StorageIOError::write_logs(&error))?)
+    async fn truncate_after(&mut self, last_kept: Option<LogId>) -> io::Result<()> {
+        let index = last_kept.map_or(0, |last| last.index + 1);
+        self.memory().entries.split_off(&index);
+        self.writer.durable(|done| Write::TruncateFrom { index, done }).await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         {
             let mut memory = self.memory();
             memory.entries = memory.entries.split_off(&(log_id.index + 1));
             memory.purged = Some(log_id);
         }
         let purged = json(&log_id);
-        let written = self.writer.durable(|done| Write::PurgeTo { index: log_id.index, purged, done }).await;
-        Ok(written.map_err(|error| StorageIOError::write_logs(&error))?)
+        self.writer.durable(|done| Write::PurgeTo { index: log_id.index, purged, done }).await
     }
 }

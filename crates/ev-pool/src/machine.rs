@@ -5,22 +5,24 @@
 //! An entry or a snapshot that a newer version wrote stops this state machine, and nothing else: the consensus goes on, and keeps the
 //! entries. The upgraded program applies them from where this one stopped.
 
-use std::io::Cursor;
+use std::io;
 use std::sync::Arc;
 
 use ev_core::features::FeatureLevel;
 use ev_core::ids::MemberId;
 use ev_core::pool::{Admission, Outcome, PoolState, Unsigned};
-use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::SnapshotMetaOf;
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::kept::{Kept, detach, handle_of};
+use crate::kept::{Kept, handle_of};
 use crate::node::SNAPSHOT_AFTER_ENTRIES;
 use crate::signed::{self, Void};
 use crate::store::{Contents, OpenError, StoredSnapshot, Write, Writer, json};
-use crate::types::{Applied, Entry, LogId, Proposal, SnapshotMeta, StorageError, StoredMembership, TypeConfig};
+use crate::types::{Applied, Entry, LogId, Proposal, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Version of a snapshot's format. History: 1 (2026) pool state as JSON.
 const SNAPSHOT_VERSION: u32 = 1;
@@ -171,6 +173,14 @@ impl Machine {
         Ok(())
     }
 
+    fn apply_all(&mut self, entries: impl IntoIterator<Item = Entry>) -> Vec<Applied> {
+        let applied: Vec<Applied> = entries.into_iter().map(|entry| self.apply_one(entry)).collect();
+        if applied.iter().any(|one| matches!(one, Applied::Command(_))) {
+            self.publish();
+        }
+        applied
+    }
+
     fn apply_one(&mut self, entry: Entry) -> Applied {
         if self.outdated.borrow().is_some() {
             return Applied::NotUnderstood;
@@ -187,7 +197,7 @@ impl Machine {
             },
         };
         self.last_applied = Some(entry.log_id);
-        if entry.log_id.index.is_multiple_of(SNAPSHOT_AFTER_ENTRIES) {
+        if entry.log_id.index > 0 && entry.log_id.index.is_multiple_of(SNAPSHOT_AFTER_ENTRIES) {
             let (state, membership) = (Arc::clone(&self.state), self.membership.clone());
             self.milestone = Some(Milestone { state, last: entry.log_id, membership });
         }
@@ -245,42 +255,42 @@ impl Machine {
 
 fn snapshot_of(state: &PoolState, last: Option<LogId>, membership: StoredMembership) -> StoredSnapshot {
     let body = SnapshotBody { version: SNAPSHOT_VERSION, needs: state.features, state: state.clone() };
-    let meta = SnapshotMeta {
-        last_log_id: last,
-        last_membership: membership,
-        // Two snapshots at one position are the same: the state machine is deterministic.
-        snapshot_id: last.map_or_else(|| "0".to_owned(), |last| last.to_string()),
-    };
-    StoredSnapshot { meta, data: json(&body) }
+    StoredSnapshot { meta: SnapshotMeta::new(last, membership), data: json(&body) }
 }
 
 /// Make a snapshot durable, then the current one.
-async fn keep(writer: &Writer, kept: &Kept, snapshot: StoredSnapshot) -> Result<(), StorageError> {
+async fn keep(writer: &Writer, kept: &Kept, snapshot: StoredSnapshot) -> io::Result<()> {
     let (meta, data) = (json(&snapshot.meta), snapshot.data.clone());
-    let signature = snapshot.meta.signature();
-    let written = writer.durable(|done| Write::Snapshot { meta, data, done }).await;
-    written.map_err(|error| StorageIOError::write_snapshot(Some(signature), &error))?;
+    writer.durable(|done| Write::Snapshot { meta, data, done }).await?;
     kept.set(snapshot);
     Ok(())
 }
 
 impl RaftStateMachine<TypeConfig> for Machine {
+    type SnapshotData = StoredSnapshot;
     type SnapshotBuilder = Builder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((self.last_applied, self.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<Applied>, StorageError>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let applied: Vec<Applied> = entries.into_iter().map(|entry| self.apply_one(entry)).collect();
-        if applied.iter().any(|one| matches!(one, Applied::Command(_))) {
-            self.publish();
+        let (entries, responders): (Vec<Entry>, Vec<_>) = entries.try_collect().await?;
+        // Whoever gets an outcome finds it in the published state.
+        for (applied, responder) in self.apply_all(entries).into_iter().zip(responders) {
+            if let Some(responder) = responder {
+                responder.send(applied);
+            }
         }
-        Ok(applied)
+        Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, is_needed: bool) -> Option<Builder> {
+        let is_due = self.milestone.as_ref().is_some_and(|milestone| Some(milestone.last) > self.kept.place());
+        if is_needed || is_due { Some(self.get_snapshot_builder().await) } else { None }
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
@@ -297,28 +307,17 @@ impl RaftStateMachine<TypeConfig> for Machine {
         Builder { at, kept: self.kept.clone(), writer: self.writer.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        snapshot: Box<Cursor<Vec<u8>>>,
-    ) -> Result<(), StorageError> {
-        let mut data = snapshot.into_inner();
-        detach(&mut data);
-        let snapshot = StoredSnapshot { meta: meta.clone(), data };
+    async fn install_snapshot(&mut self, _: &SnapshotMetaOf<TypeConfig>, snapshot: StoredSnapshot) -> io::Result<()> {
         match self.take_over(&snapshot) {
             Ok(()) => {}
             // It is kept for the upgraded program: the log before it is gone.
             Err(SnapshotFault::Newer) => self.stop("the pool's state"),
-            Err(fault) => return Err(StorageIOError::read_snapshot(Some(meta.signature()), &fault).into()),
+            Err(fault) => return Err(io::Error::new(io::ErrorKind::InvalidData, fault)),
         }
         keep(&self.writer, &self.kept, snapshot).await
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.kept.get())
     }
 }
@@ -332,7 +331,9 @@ pub(crate) struct Builder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for Builder {
-    async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
+    type SnapshotData = StoredSnapshot;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         // This happens when this program is too old to follow the state. What is kept must not be replaced by something older.
         let last = self.at.as_ref().map(|milestone| milestone.last);
         let kept = self.kept.get().filter(|kept| kept.meta.last_log_id >= last);
@@ -343,7 +344,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             Some(Milestone { state, last, membership }) => snapshot_of(&state, Some(last), membership),
             None => snapshot_of(&PoolState::default(), None, StoredMembership::default()),
         };
-        let handle = handle_of(&snapshot);
+        let handle = handle_of(snapshot.clone());
         keep(&self.writer, &self.kept, snapshot).await?;
         Ok(handle)
     }
@@ -403,8 +404,7 @@ mod tests {
         }
 
         async fn snapshot(&mut self) -> StoredSnapshot {
-            let snapshot = self.machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-            StoredSnapshot { meta: snapshot.meta, data: snapshot.snapshot.into_inner() }
+            self.machine.get_snapshot_builder().await.build_snapshot().await.unwrap().snapshot
         }
     }
 
@@ -421,7 +421,7 @@ mod tests {
         let mut old = Setting::start(TempDir::new().unwrap(), OLD).unwrap();
         let later = entry(2, OLD, object!({"HandOver": {"epoch": 3}}));
         assert_eq!(serde_json::from_slice::<Entry>(&json(&later)).unwrap(), later, "it is passed on as it came");
-        let applied = old.machine.apply([note(1, OLD, "before"), later, note(3, OLD, "after")]).await.unwrap();
+        let applied = old.machine.apply_all([note(1, OLD, "before"), later, note(3, OLD, "after")]);
         assert_eq!(applied[1..], [Applied::NotUnderstood, Applied::NotUnderstood]);
         assert_eq!(old.notes(), ["before"]);
         let reason = old.views.outdated.borrow().clone().unwrap();
@@ -436,11 +436,11 @@ mod tests {
     #[tokio::test]
     async fn a_readable_command_that_needs_a_newer_program_is_refused_by_all_or_stops_the_old_one() {
         let mut old = Setting::start(TempDir::new().unwrap(), OLD).unwrap();
-        let applied = old.machine.apply([note(1, NEW, "too early"), note(2, OLD, "fine")]).await.unwrap();
+        let applied = old.machine.apply_all([note(1, NEW, "too early"), note(2, OLD, "fine")]);
         assert!(matches!(applied[0], Applied::Command(Outcome::Refused(_))), "the pool does not use the new level yet");
         assert_eq!(old.notes(), ["fine"]);
         Arc::make_mut(&mut old.machine.state).features = NEW;
-        let applied = old.machine.apply([note(3, NEW, "may hold a field that is not known here")]).await.unwrap();
+        let applied = old.machine.apply_all([note(3, NEW, "may hold a field that is not known here")]);
         assert_eq!(applied, [Applied::NotUnderstood]);
         assert_eq!(old.notes(), ["fine"]);
     }
@@ -448,9 +448,9 @@ mod tests {
     #[tokio::test]
     async fn a_state_of_a_newer_version_is_kept_for_the_upgraded_program() {
         let mut old = Setting::start(TempDir::new().unwrap(), OLD).unwrap();
-        old.machine.apply([note(1, OLD, "before")]).await.unwrap();
+        old.machine.apply_all([note(1, OLD, "before")]);
         let newer = new_snapshot(9);
-        old.machine.install_snapshot(&newer.meta, Box::new(Cursor::new(newer.data.clone()))).await.unwrap();
+        old.machine.install_snapshot(&handle_of(newer.clone()).meta, newer.clone()).await.unwrap();
         assert!(old.views.outdated.borrow().is_some());
         assert_eq!(old.notes(), ["before"], "the known state stays");
         assert_eq!(old.snapshot().await.data, newer.data, "and does not replace the newer one in the file");

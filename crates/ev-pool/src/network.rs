@@ -3,44 +3,41 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use ev_core::ids::MemberId;
-use ev_core::pulse::Shown;
 use ev_wire::peer::{PeerRequest, PeerResponse, RaftKind};
 use ev_wire::transport::{CallError, PeerClient};
 use openraft::BasicNode;
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, VoteRequest,
-    VoteResponse,
-};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::messages::{Answer, Appended, Canvass, SnapshotPart};
 use crate::pulse::PulseKeeper;
-use crate::runtime::VOTE_TIME;
-use crate::store::json;
-use crate::types::{NodeId, TypeConfig, addresses_of};
+use crate::store::{StoredSnapshot, json};
+use crate::types::{LogId, NodeId, Snapshot, TypeConfig, Vote, addresses_of};
 
 /// Pause before an unreachable member is tried again.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(100);
-
-/// A vote request, with what the voter must know to decide whether it may vote.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Canvass {
-    #[serde(flatten)]
-    pub request: VoteRequest<NodeId>,
-    /// `None`: the candidate has an older version.
-    #[serde(default)]
-    pub shown: Option<Shown>,
-}
+/// Bytes of a snapshot in one message. As JSON they take four times as much.
+const SNAPSHOT_PART_BYTES: usize = 256 << 10;
 
 /// Addresses that a person has named, and that the pool state does not have yet.
 type Named = Arc<Mutex<HashMap<MemberId, SocketAddr>>>;
+
+/// How a member keeps up with this member's log.
+#[derive(Debug, Default)]
+struct Confirmed {
+    /// The last entry that was sent to it.
+    sent: Option<LogId>,
+    /// When it last had all that was sent. A member also answers heartbeats while entries don't reach it or its disk.
+    at: Option<Instant>,
+}
 
 /// Reaches members on any of their addresses, and remembers which one works.
 #[derive(Debug, Clone)]
@@ -49,8 +46,7 @@ pub(crate) struct Route {
     pub addresses: Vec<SocketAddr>,
     /// Which address to use; counted up when one fails.
     preferred: Arc<AtomicUsize>,
-    /// When it last confirmed this member's log.
-    confirmed: Arc<Mutex<Option<Instant>>>,
+    confirmed: Arc<Mutex<Confirmed>>,
     named: Named,
     client: PeerClient,
     removed: watch::Sender<bool>,
@@ -88,7 +84,11 @@ impl Route {
     }
 
     pub(crate) fn has_confirmed_within(&self, time: Duration) -> bool {
-        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < time)
+        self.confirmed().at.is_some_and(|at| at.elapsed() < time)
+    }
+
+    fn confirmed(&self) -> MutexGuard<'_, Confirmed> {
+        self.confirmed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn raft<Q: Serialize, A: DeserializeOwned>(
@@ -109,8 +109,8 @@ impl Route {
     }
 }
 
-/// Counts up the preferred address unless the call succeeded; in `drop`, because a call that takes too long is
-/// cancelled by the consensus library.
+/// Counts up the preferred address unless the call succeeded; in `drop`, because the consensus library can cancel
+/// a call.
 struct Turn<'a> {
     route: &'a Route,
     turn: usize,
@@ -189,52 +189,87 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-type RpcResult<T, E = RaftError<NodeId>> = Result<T, RPCError<NodeId, BasicNode, E>>;
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl Route {
-    async fn rpc<Q, A, E>(&self, kind: RaftKind, message: &Q, option: &RPCOption) -> RpcResult<A, E>
-    where
-        Q: Serialize,
-        A: DeserializeOwned,
-        E: DeserializeOwned + std::error::Error,
-    {
-        let answer: Result<Result<A, E>, RouteError> = self.raft(kind, message, option.hard_ttl()).await;
-        match answer {
+    async fn rpc<Q: Serialize, A: DeserializeOwned>(
+        &self,
+        kind: RaftKind,
+        message: &Q,
+        option: &RPCOption,
+    ) -> RpcResult<A> {
+        match self.raft::<Q, Answer<A>>(kind, message, option.hard_ttl()).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(RPCError::RemoteError(RemoteError::new(self.member.0, error))),
+            Ok(Err(_)) => Err(self.unexpected()),
             Err(RouteError::Call(error)) if !error.not_sent() => Err(RPCError::Network(NetworkError::new(&error))),
             Err(error) => Err(RPCError::Unreachable(Unreachable::new(&error))),
         }
     }
+
+    fn unexpected(&self) -> RPCError<TypeConfig> {
+        RPCError::Unreachable(Unreachable::new(&RouteError::Unexpected(self.member)))
+    }
+
+    /// After an error, the library sends the snapshot again from its start.
+    async fn send_parts(
+        &self,
+        vote: Vote,
+        snapshot: StoredSnapshot,
+        option: &RPCOption,
+    ) -> RpcResult<SnapshotResponse<TypeConfig>> {
+        let mut offset = 0;
+        loop {
+            let end = snapshot.data.len().min(offset + SNAPSHOT_PART_BYTES);
+            let (data, done) = (snapshot.data[offset..end].to_vec(), end == snapshot.data.len());
+            let part = SnapshotPart { vote, meta: snapshot.meta.clone(), offset, data, done };
+            let answer: SnapshotResponse<TypeConfig> = self.rpc(RaftKind::InstallSnapshot, &part, option).await?;
+            if done || answer.vote > vote {
+                return Ok(answer);
+            }
+            offset = end;
+        }
+    }
 }
 
-impl RaftNetwork<TypeConfig> for Route {
+impl RaftNetworkV2<TypeConfig> for Route {
+    type SnapshotData = StoredSnapshot;
+
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<NodeId>> {
-        let answer = self.rpc(RaftKind::Append, &rpc, &option).await;
-        if matches!(answer, Ok(AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_))) {
-            *self.confirmed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    ) -> RpcResult<AppendResult<TypeConfig>> {
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+        if !rpc.entries.is_empty() {
+            self.confirmed().sent = last;
         }
-        answer
+        let answer: Appended = self.rpc(RaftKind::Append, &rpc, &option).await?;
+        let mut confirmed = self.confirmed();
+        if answer == Appended::Success && last >= confirmed.sent {
+            confirmed.at = Some(Instant::now());
+        }
+        answer.into_result(rpc.prev_log_id, last).ok_or_else(|| self.unexpected())
     }
 
-    async fn install_snapshot(
+    async fn full_snapshot(
         &mut self,
-        rpc: InstallSnapshotRequest<TypeConfig>,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
-    ) -> RpcResult<InstallSnapshotResponse<NodeId>, RaftError<NodeId, InstallSnapshotError>> {
-        self.rpc(RaftKind::InstallSnapshot, &rpc, &option).await
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        tokio::select! {
+            answer = self.send_parts(vote, snapshot.snapshot, &option) => Ok(answer?),
+            closed = cancel => Err(closed.into()),
+        }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<NodeId>, _: RPCOption) -> RpcResult<VoteResponse<NodeId>> {
-        let canvass = Canvass { request: rpc, shown: Some(self.pulses.stands_before(self.member)) };
-        self.rpc(RaftKind::Vote, &canvass, &RPCOption::new(VOTE_TIME)).await
+    async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, option: RPCOption) -> RpcResult<VoteResponse<TypeConfig>> {
+        let shown = Some(self.pulses.stands_before(self.member));
+        self.rpc(RaftKind::Vote, &Canvass { vote: rpc.vote, last_log_id: rpc.last_log_id, shown }, &option).await
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE))
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(UNREACHABLE_PAUSE)))
     }
 }

@@ -14,6 +14,8 @@ use ev_core::pulse::{Certainty, Heard};
 use ev_wire::identity::{Identity, Peer, Role};
 use ev_wire::peer::{LogPosition, PeerRequest, PeerResponse, Standing};
 use ev_wire::transport::PeerClient;
+use openraft::errors::{Fatal, RaftError};
+use openraft::rt::WatchReceiver;
 use openraft::{ServerState, SnapshotPolicy};
 use serde::Serialize;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -23,21 +25,20 @@ use tokio::time::Instant;
 use crate::alone::{self, AloneError};
 use crate::disk::DiskWatch;
 use crate::driver;
-use crate::election::ElectionTimes;
+use crate::election::{ElectionTimes, VOTE_TIME};
 use crate::histories::{self, Histories};
 use crate::hurry::Hurry;
+use crate::incoming::Incoming;
 use crate::kept::{self, Kept};
 use crate::keys;
 use crate::log::Log;
 use crate::machine::{Machine, Views};
 use crate::network::Network;
 use crate::pulse::{self, PulseKeeper};
-use crate::quorum_leads::Incoming;
-use crate::runtime::VOTE_TIME_SET;
 use crate::silent::Silent;
 use crate::store::{self, OpenError};
 use crate::support;
-use crate::types::{LogId, MemberAt, Metrics, Raft, StoredMembership, addresses_of};
+use crate::types::{LogId, MemberAt, Metrics, Raft, StoredMembership, TypeConfig, addresses_of};
 
 /// A snapshot is made after this many entries, and the log before it dropped but for [`LOG_KEPT_ENTRIES`].
 pub(crate) const SNAPSHOT_AFTER_ENTRIES: u64 = 500;
@@ -45,8 +46,8 @@ pub(crate) const SNAPSHOT_AFTER_ENTRIES: u64 = 500;
 const LOG_KEPT_ENTRIES: u64 = 100;
 /// Most entries in one message; with [`crate::propose::COMMAND_BYTES_MAX`] it fits into a frame.
 const APPEND_ENTRIES_MAX: u64 = 32;
-/// Bytes of a snapshot in one message. As JSON they take four times as much.
-const SNAPSHOT_CHUNK_BYTES: u64 = 256 << 10;
+/// A leader that no majority has confirmed for this long takes no more commands. By then it no longer calls itself pool master.
+const LEASE: Duration = Duration::from_secs(2);
 /// Most callers waiting for a confirmation that this member still leads.
 const CONFIRMATIONS_MAX: usize = 256;
 /// How long the file may take to close.
@@ -93,7 +94,7 @@ pub enum StartError {
     #[error("the times of the consensus group don't fit together: {0}")]
     Times(#[from] openraft::ConfigError),
     #[error("starting the consensus failed: {0}")]
-    Raft(#[from] openraft::error::Fatal<u64>),
+    Raft(#[from] Fatal<TypeConfig>),
 }
 
 /// Who leads, as this member knows.
@@ -160,7 +161,7 @@ pub(crate) struct Shared {
     /// The number of the last command that this member has signed since its start.
     pub signed: tokio::sync::Mutex<u64>,
     pub kept: Kept,
-    /// A snapshot that a quorum server is sending.
+    /// A snapshot that the leader is sending.
     pub incoming: tokio::sync::Mutex<Incoming>,
     pub network: Network,
     pub state: watch::Receiver<Arc<PoolState>>,
@@ -256,7 +257,11 @@ impl PoolNode {
         let (machine, Views { state, outdated, unsigned, kept }) =
             Machine::new(&mut contents, writer.clone(), &path, supports)?;
         let network = Network::new(PeerClient::new(&config.identity), Arc::clone(&pulses));
-        let raft = Raft::new(me.member.0, raft_config, network.clone(), log.clone(), machine).await?;
+        let raft = Raft::new(me.member.0, raft_config, network.clone(), log.clone(), machine).await;
+        let raft = raft.map_err(|error| match error {
+            RaftError::APIError(times) => StartError::Times(times),
+            RaftError::Fatal(fatal) => StartError::Raft(fatal),
+        })?;
         let (confirmations, waiting) = mpsc::channel(CONFIRMATIONS_MAX);
         let shared = Arc::new(Shared {
             me,
@@ -288,7 +293,7 @@ impl PoolNode {
         let owned = Owned { tasks: Mutex::default(), writer: Mutex::new(Some(thread)) };
         let node = Self { shared, owned: Arc::new(owned) };
         node.accept_known_members();
-        node.spawn(crate::propose::confirm_in_rounds(node.shared.raft.clone(), waiting));
+        node.spawn(crate::propose::confirm_in_rounds(node.shared.raft.clone(), config.times.heartbeat, waiting));
         node.spawn(pulse::tell_of_unsigned(Arc::clone(&node.shared.pulses), unsigned));
         node.start_tasks(path, writer, config.times);
         Ok(node)
@@ -495,15 +500,16 @@ fn raft_config(me: Peer, times: &RaftTimes) -> openraft::Config {
     openraft::Config {
         cluster_name: me.pool.to_string(),
         heartbeat_interval: ms(times.heartbeat),
-        election_timeout_min: ms(VOTE_TIME_SET),
-        // Voters refuse candidates for this long after hearing a leader.
-        election_timeout_max: ms(VOTE_TIME_SET) + 1,
+        election_timeout_min: ms(VOTE_TIME),
+        election_timeout_max: ms(LEASE),
         enable_elect: false,
+        // Without this, a leader panics when a follower has lost its database.
+        allow_log_reversion: Some(true),
         install_snapshot_timeout: 2_000,
         max_payload_entries: APPEND_ENTRIES_MAX,
         replication_lag_threshold: SNAPSHOT_AFTER_ENTRIES,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_AFTER_ENTRIES),
-        snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
+        // The state machine is asked after each entry, and makes a snapshot only at the places where all members do.
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(1),
         max_in_snapshot_log_to_keep: LOG_KEPT_ENTRIES,
         ..openraft::Config::default()
     }
@@ -524,11 +530,11 @@ pub(crate) fn position_of(id: LogId) -> LogPosition {
 
 impl Shared {
     pub(crate) fn metrics(&self) -> Metrics {
-        self.raft.metrics().borrow().clone()
+        self.raft.metrics().borrow_watched().clone()
     }
 
     pub(crate) fn membership(&self) -> Arc<StoredMembership> {
-        Arc::clone(&self.raft.metrics().borrow().membership_config)
+        Arc::clone(&self.raft.metrics().borrow_watched().membership_config)
     }
 
     /// Where a member is, by the group's membership.

@@ -13,8 +13,11 @@ use ev_wire::identity::{Peer, Role};
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::transport::CallError;
 use openraft::ChangeMembers;
-use openraft::error::{ClientWriteError, Fatal, RaftError};
-use openraft::raft::ClientWriteResponse;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::impls::ProgressResponder;
+use openraft::raft::ClientWriteResult;
+use openraft::raft::linearizable_read::LinearizerOption;
+use openraft::type_config::alias::OneshotReceiverOf;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -164,7 +167,7 @@ impl HandedOn {
 }
 
 /// Answers when a command is committed.
-type Written = oneshot::Receiver<Result<ClientWriteResponse<TypeConfig>, ClientWriteError<u64, openraft::BasicNode>>>;
+type Written = OneshotReceiverOf<TypeConfig, ClientWriteResult<TypeConfig>>;
 
 enum Attempt {
     Done(Result<Outcome, ProposeError>),
@@ -257,21 +260,33 @@ impl PoolNode {
                 Applied::Internal => unreachable!("a command's entry leads to a command's outcome"),
             },
             Ok(Ok(Err(ClientWriteError::ForwardToLeader(_)))) => Attempt::Again,
-            Ok(Ok(Err(ClientWriteError::ChangeMembershipError(_)))) => {
-                unreachable!("a command changes no membership")
+            // Another member may have the entry, and commit it as the next master.
+            Ok(Ok(Err(ClientWriteError::LogEntryDiscarded(_)))) => Attempt::Done(Err(ProposeError::Unknown)),
+            Ok(Ok(Err(ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)))) => {
+                unreachable!("a command changes no membership and has no precondition")
             }
             Ok(Err(_)) => Attempt::Done(Err(ProposeError::Stopped)),
         }
     }
 
     /// Signs a command and hands it to the consensus library. The numbers in the signatures rise in the order of the log.
-    async fn write(&self, if_term: Option<u64>, needs: FeatureLevel, stamped: Logged) -> Result<Written, Fatal<u64>> {
+    async fn write(
+        &self,
+        if_term: Option<u64>,
+        needs: FeatureLevel,
+        stamped: Logged,
+    ) -> Result<Written, Fatal<TypeConfig>> {
         let shared = &self.shared;
         let mut number = shared.signed.lock().await;
         *number += 1;
         let term = shared.metrics().current_term;
         let signed = signed::sign(&shared.identity, &shared.state.borrow(), (term, *number), (needs, &stamped));
-        shared.raft.client_write_ff(Proposal { if_term, needs, stamped, signed: Some(signed) }).await
+        let (responder, written) = ProgressResponder::complete_only();
+        shared
+            .raft
+            .client_write_ff(Proposal { if_term, needs, stamped, signed: Some(signed) }, Some(responder))
+            .await?;
+        Ok(written)
     }
 
     /// Finds the pool master, also for a host that has a new address or port. The pool master can't reach such a host,
@@ -513,15 +528,14 @@ pub fn unix_ms() -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-fn change_error(error: ClientWriteError<u64, openraft::BasicNode>) -> ChangeError {
-    use openraft::error::ChangeMembershipError as Refused;
+fn change_error(error: ClientWriteError<TypeConfig>) -> ChangeError {
     match error {
-        ClientWriteError::ForwardToLeader(_) => ChangeError::NotMaster,
-        ClientWriteError::ChangeMembershipError(Refused::InProgress(_)) => ChangeError::InProgress,
-        ClientWriteError::ChangeMembershipError(Refused::EmptyMembership(_)) => ChangeError::Empty,
-        ClientWriteError::ChangeMembershipError(Refused::LearnerNotFound(one)) => {
+        ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => ChangeError::NotMaster,
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::EmptyMembership(_)) => ChangeError::Empty,
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(one)) => {
             ChangeError::NotKnown(MemberId(one.node_id))
         }
+        ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => ChangeError::InProgress,
     }
 }
 
@@ -529,13 +543,16 @@ fn change_error(error: ClientWriteError<u64, openraft::BasicNode>) -> ChangeErro
 /// began before the question proves nothing for it.
 pub(crate) async fn confirm_in_rounds(
     raft: Raft,
+    round_time: Duration,
     mut waiting: mpsc::Receiver<oneshot::Sender<Result<(), ConfirmError>>>,
 ) {
     let mut round = Vec::new();
     while waiting.recv_many(&mut round, ROUND_MAX).await > 0 {
-        let result = match raft.ensure_linearizable().await {
+        // No earlier answer counts.
+        let anew = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(round_time);
+        let result = match raft.ensure_linearizable(anew).await {
             Ok(_) => Ok(()),
-            Err(RaftError::APIError(openraft::error::CheckIsLeaderError::ForwardToLeader(forward))) => {
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ConfirmError::NotMaster { master: forward.leader_id.map(MemberId) })
             }
             Err(_) => Err(ConfirmError::NoMajority),

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 
 use ev_core::pulse::PulseRecord;
-use openraft::storage::LogFlushed;
+use openraft::storage::IOFlushed;
 use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -97,7 +97,7 @@ pub(crate) struct Contents {
 pub(crate) enum Write {
     Append {
         entries: Vec<(u64, Vec<u8>)>,
-        done: LogFlushed<TypeConfig>,
+        done: IOFlushed<TypeConfig>,
     },
     Vote {
         vote: Vec<u8>,
@@ -427,7 +427,7 @@ impl Write {
 
     fn finish(self, result: Result<(), String>) {
         match self {
-            Self::Append { done, .. } => done.log_io_completed(result.map_err(io::Error::other)),
+            Self::Append { done, .. } => done.io_completed(result.map_err(io::Error::other)),
             Self::Committed { .. } | Self::Stamp(_) => {}
             Self::Vote { done, .. }
             | Self::TruncateFrom { done, .. }

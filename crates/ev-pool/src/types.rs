@@ -1,16 +1,18 @@
 //! The consensus library's types as this product uses them.
 
-use std::io::Cursor;
 use std::net::SocketAddr;
 
 use ev_core::features::FeatureLevel;
 use ev_core::ids::MemberId;
 use ev_core::pool::{Outcome, Stamped};
 use openraft::BasicNode;
+use openraft::type_config::alias;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 
+use crate::machine::Machine;
 use crate::signed::MasterSignature;
+use crate::store::StoredSnapshot;
 
 /// One entry of the replicated log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,13 @@ pub struct Proposal {
     /// Missing if a program of an older version wrote the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signed: Option<MasterSignature>,
+}
+
+/// For the consensus library's log. A command can hold secrets, so its text is left out.
+impl std::fmt::Display for Proposal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "a command of {} bytes", self.stamped.text().len())
+    }
 }
 
 /// A command as the log holds it: the text that its writer made. A program that does not know all of it stores it and passes it on as it is, and
@@ -105,26 +114,38 @@ pub enum Applied {
 }
 
 openraft::declare_raft_types!(
-    /// Member numbers, commands of the pool state, snapshots in memory (the pool state is small).
+    /// Member numbers, and commands of the pool state.
     pub TypeConfig:
         D = Proposal,
         R = Applied,
         NodeId = u64,
         Node = BasicNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Cursor<Vec<u8>>,
-        AsyncRuntime = crate::runtime::Runtime,
 );
 
 pub(crate) type NodeId = u64;
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
-pub(crate) type Entry = openraft::Entry<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<NodeId>;
-pub(crate) type Vote = openraft::Vote<NodeId>;
-pub(crate) type StoredMembership = openraft::StoredMembership<NodeId, BasicNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<NodeId, BasicNode>;
-pub(crate) type StorageError = openraft::StorageError<NodeId>;
-pub(crate) type Metrics = openraft::RaftMetrics<NodeId, BasicNode>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, Machine>;
+pub(crate) type Entry = alias::EntryOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+pub(crate) type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type Snapshot = alias::SnapshotOf<TypeConfig, StoredSnapshot>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+
+/// What a snapshot covers, as it is stored, sent and signed. The library's own type lacks the name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SnapshotMeta {
+    pub last_log_id: Option<LogId>,
+    pub last_membership: StoredMembership,
+    pub snapshot_id: String,
+}
+
+impl SnapshotMeta {
+    /// Members of all releases must choose the same name, because a host signs the hash of a quorum server's snapshot.
+    pub(crate) fn new(last: Option<LogId>, membership: StoredMembership) -> Self {
+        let name = |last: LogId| format!("T{}-N{}-{}", last.leader_id.term, last.leader_id.node_id, last.index);
+        Self { last_log_id: last, last_membership: membership, snapshot_id: last.map_or_else(|| "0".to_owned(), name) }
+    }
+}
 
 /// A member's addresses in the order of preference, as the consensus group remembers them: one text, with commas.
 pub(crate) fn node_of(addresses: &[SocketAddr]) -> BasicNode {

@@ -58,17 +58,21 @@ async fn a_host_that_misses_quick_heartbeats_gets_a_vote_without_the_voters_wait
     let other = pool.node(3 - first);
     let voters_term = || pool.node(3).status().leadership.term;
     let before = voters_term();
+    let heard = std::cell::Cell::new(Instant::now());
     wait_until("the voter's vote", || {
         // The members of a new pool still propose changes, and a host that lacks one gets no vote.
         if other.status().last_log < pool.node(3).status().last_log {
             pool.heal();
+            heard.set(Instant::now());
         } else {
             pool.cut(1, 2);
+            pool.cut(first, 3);
             other.miss_master_early();
         }
         voters_term() > before
     })
     .await;
+    assert!(heard.get().elapsed() < detection(), "the vote came after {:?}", heard.get().elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,6 +83,18 @@ async fn a_voter_may_take_longer_for_its_vote_than_it_waits_for_a_silent_master(
     pool.kill(first).await;
     let (_, master) = pool.master().await;
     pool.note(&master, "with a slow vote").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_that_gets_heartbeats_but_no_entries_does_not_count_as_confirming() {
+    let pool = TestPool::of(&[HOST, HOST, QUORUM]).await;
+    let (_, node) = pool.master().await;
+    let confirms = async || node.try_members().await.get(&MemberId(3)).map(|answered| answered.confirms);
+    *pool.starved.lock().unwrap() = Some(3);
+    pool.note(&node, "without the quorum server").await;
+    wait_answer("the doubt", async || confirms().await == Some(false)).await;
+    *pool.starved.lock().unwrap() = None;
+    wait_answer("the end of the doubt", async || confirms().await == Some(true)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

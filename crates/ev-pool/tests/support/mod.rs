@@ -44,10 +44,14 @@ pub struct TestPool {
     unheard: Unheard,
     /// How long each vote takes, as on a slow disk.
     pub vote_time: Arc<Mutex<Duration>>,
+    /// The member that gets heartbeats but no entries, as on a path that drops large packets.
+    pub starved: Arc<Mutex<Option<u64>>>,
     /// The feature level of the programs that are started from now on.
     pub supports: FeatureLevel,
     pub times: RaftTimes,
     folder: TempDir,
+    /// Those of dead members. Otherwise the kernel could give them to other tests.
+    kept_ports: Vec<TcpSocket>,
 }
 
 pub struct TestMember {
@@ -63,6 +67,7 @@ struct Lossy {
     cuts: Cuts,
     unheard: Unheard,
     vote_time: Arc<Mutex<Duration>>,
+    starved: Arc<Mutex<Option<u64>>>,
 }
 
 impl PeerHandler for Lossy {
@@ -76,6 +81,12 @@ impl PeerHandler for Lossy {
             if self.cuts.lock().unwrap().contains(&(from.member.0, me)) {
                 std::future::pending::<()>().await;
             }
+            if let PeerRequest::Raft { kind: RaftKind::Append, body } = &request
+                && *self.starved.lock().unwrap() == Some(me)
+                && serde_json::from_slice::<serde_json::Value>(body).unwrap()["entries"][0].is_object()
+            {
+                std::future::pending::<()>().await;
+            }
             if matches!(request, PeerRequest::Raft { kind: RaftKind::Vote, .. }) {
                 let vote_time = *self.vote_time.lock().unwrap();
                 tokio::time::sleep(vote_time).await;
@@ -87,6 +98,14 @@ impl PeerHandler for Lossy {
             answer.unwrap_or_else(|_| PeerResponse::Failed("not served in this test".to_owned()))
         })
     }
+}
+
+/// A server that is dropped closes its port a moment later.
+async fn bound_to(address: SocketAddr) -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    wait_until("a free port", || socket.bind(address).is_ok()).await;
+    socket
 }
 
 pub fn identity_of(authority: &PoolAuthority, pool: PoolId, member: u64, role: Role) -> Identity {
@@ -104,8 +123,9 @@ impl TestPool {
         let authority = create_authority(id).unwrap();
         let (members, cuts, supports) = (BTreeMap::new(), Cuts::default(), FeatureLevel::SUPPORTED);
         let (times, unheard) = (RaftTimes::default(), Unheard::default());
-        let vote_time = Arc::default();
-        Self { id, authority, members, cuts, unheard, vote_time, supports, times, folder: TempDir::new().unwrap() }
+        let (vote_time, starved) = (Arc::default(), Arc::default());
+        let (folder, kept_ports) = (TempDir::new().unwrap(), Vec::new());
+        Self { id, authority, members, cuts, unheard, vote_time, starved, supports, times, folder, kept_ports }
     }
 
     /// One member that leads a pool whose state names it.
@@ -241,23 +261,24 @@ impl TestPool {
         let config = PoolNodeConfig { dir, identity, times, supports, was_member };
         let node = PoolNode::start(config).await.unwrap();
         let (cuts, unheard) = (Arc::clone(&self.cuts), Arc::clone(&self.unheard));
-        let handler = Arc::new(Lossy { vote_time: Arc::clone(&self.vote_time), node: node.clone(), cuts, unheard });
+        let (vote_time, starved) = (Arc::clone(&self.vote_time), Arc::clone(&self.starved));
+        let handler = Arc::new(Lossy { node: node.clone(), cuts, unheard, vote_time, starved });
         let server = PeerServer::start(listener, one.identity.server_config(), handler).unwrap();
         one.running = Some((node, server));
     }
 
     /// Start a member again from its folder, at its old address.
     pub async fn restart(&mut self, member: u64) {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_reuseaddr(true).unwrap();
-        socket.bind(self.members[&member].address).unwrap();
+        let socket = bound_to(self.members[&member].address).await;
         self.run(member, socket.listen(64).unwrap(), true).await;
     }
 
     /// End a member without a goodbye.
     pub async fn kill(&mut self, member: u64) {
         let (node, server) = self.members.get_mut(&member).unwrap().running.take().unwrap();
+        let address = server.address();
         drop(server);
+        self.kept_ports.push(bound_to(address).await);
         node.close().await;
     }
 
