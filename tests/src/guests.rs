@@ -15,19 +15,10 @@ const PROGRAMS_VARIABLE: &str = "EV_TEST_PROGRAMS";
 /// Lists the guests that this tier makes. A fresh checkout lacks the others, so a test must not use them.
 const GUESTS_VARIABLE: &str = "EV_TEST_GUESTS";
 
-/// The folder of the programs under test. By default those of this build: a test lies in `target/debug/deps`.
+/// The folder of the programs under test. By default those of this build.
 #[must_use]
 pub fn programs() -> PathBuf {
-    if let Some(folder) = std::env::var_os(PROGRAMS_VARIABLE) {
-        return folder.into();
-    }
-    let own = std::env::current_exe().expect("a running program has a path");
-    let folder = own.parent().expect("a program lies in a folder");
-    if folder.ends_with("deps") {
-        folder.parent().expect("deps lies in a folder").to_owned()
-    } else {
-        folder.to_owned()
-    }
+    std::env::var_os(PROGRAMS_VARIABLE).map_or_else(ev_testkit::build_folder, PathBuf::from)
 }
 
 fn guests() -> PathBuf {

@@ -40,6 +40,19 @@ fn run_test(name: &str, folder: &Path, script: &str) {
     assert!(said.contains("test result: ok. 1 passed"), "the second run did not run {name}");
 }
 
+/// The folder with the programs of this build, such as `target/debug`.
+///
+/// # Panics
+/// If this program is in no folder.
+#[must_use]
+pub fn build_folder() -> PathBuf {
+    let program = std::env::current_exe().expect("a running program has a path");
+    let folder = program.parent().expect("a program lies in a folder");
+    // Cargo puts a test into `build/PACKAGE/HASH/out`, and `cargo xtask test --kvm` links it into `deps`.
+    let depth = [("out", 4), ("deps", 1)].into_iter().find(|(name, _)| folder.ends_with(name));
+    folder.ancestors().nth(depth.map_or(0, |(_, depth)| depth)).expect("a test lies in a build's folder").to_owned()
+}
+
 /// The folder in which `cargo xtask setup` has unpacked the packages of QEMU 10.0.
 ///
 /// # Panics

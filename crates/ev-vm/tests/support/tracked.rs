@@ -15,9 +15,7 @@ use tokio::time::sleep;
 use super::{Ending, Folders, patience, qemus, tcg};
 
 fn target() -> PathBuf {
-    // The test program lies in target/debug/deps.
-    let program = std::env::current_exe().unwrap();
-    program.ancestors().nth(3).unwrap().to_owned()
+    ev_testkit::build_folder().parent().unwrap().to_owned()
 }
 
 /// The preloaded library, made anew if its sources changed: no test program depends on it, as it can't be linked.

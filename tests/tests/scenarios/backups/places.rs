@@ -145,7 +145,7 @@ fn after_a_hosts_removal_the_recovery_key_has_an_alert_until_it_is_replaced() {
 fn an_sftp_folder_that_looks_like_a_port_is_used_only_if_it_has_the_repository() {
     let lab = TestLab::up(1, 0);
     let (pool, folder) = (Pool::create(&lab), lab.outside("backups"));
-    let servers = std::env::current_exe().unwrap().ancestors().nth(3).unwrap().join("backup-servers/usr");
+    let servers = ev_testkit::build_folder().with_file_name("backup-servers").join("usr");
     // The server runs in the lab's host, with users of its own.
     let script = r#"mount -t tmpfs none /run; mkdir /run/sshd
         printf 'root:*:0:0::/run:/bin/sh\nsshd:*:99:99::/run:/bin/false\n' >users; mount --bind users /etc/passwd
