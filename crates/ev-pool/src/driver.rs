@@ -140,8 +140,10 @@ fn stand_down_if_rescued(shared: &Shared, metrics: &Metrics) {
         tracing::info!("a host has every entry: leaving the lead to it");
     }
     let silent = leads && (rescued || standing_down);
-    shared.standing_down.store(silent, Ordering::Relaxed);
-    shared.raft.runtime_config().heartbeat(!silent);
+    // Each call wakes the consensus task.
+    if shared.standing_down.swap(silent, Ordering::Relaxed) != silent {
+        shared.raft.runtime_config().heartbeat(!silent);
+    }
 }
 
 fn other_voters(shared: &Shared) -> BTreeSet<MemberId> {

@@ -25,6 +25,7 @@ mod pulse;
 mod pulse_file;
 pub mod quorum;
 mod quorum_leads;
+mod regroup;
 mod reserve;
 mod signed;
 mod silent;
@@ -34,8 +35,9 @@ mod types;
 
 pub use alone::{AloneError, Decider, continue_alone};
 pub use node::{Leadership, MemberStatus, PoolNode, PoolNodeConfig, PoolStatus, RaftTimes, StartError, VoterRole};
-pub use propose::{ChangeError, ConfirmError, ProposeError, Reconciled, unix_ms};
+pub use propose::{ConfirmError, ProposeError, unix_ms};
 pub use pulse::trust;
+pub use regroup::{ChangeError, Reconciled};
 pub use store::OpenError;
 pub use types::MemberAt;
 

@@ -1,7 +1,6 @@
-//! Changes of the pool state and of the group: on the master, or handed on to it.
+//! Changes of the pool state: on the master, or handed on to it.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::sync::PoisonError;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,8 +11,7 @@ use ev_core::pulse::Doubt;
 use ev_wire::identity::{Peer, Role};
 use ev_wire::peer::{PeerRequest, PeerResponse};
 use ev_wire::transport::CallError;
-use openraft::ChangeMembers;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::raft::ClientWriteResult;
 use openraft::raft::linearizable_read::LinearizerOption;
@@ -24,13 +22,12 @@ use tokio::time::Instant;
 
 use crate::driver::ask_others;
 use crate::election::Answer;
-use crate::membership::{self, Change, Group, Plan};
 use crate::network::RouteError;
-use crate::node::{PoolNode, lags};
+use crate::node::PoolNode;
 use crate::pulse::how_to_trust;
 use crate::signed;
 use crate::store::json;
-use crate::types::{Applied, Logged, MemberAt, Proposal, Raft, TypeConfig, addresses_of, node_of};
+use crate::types::{Applied, Logged, MemberAt, Proposal, Raft, TypeConfig};
 
 /// Longest command (JSON); a longer one is refused.
 pub const COMMAND_BYTES_MAX: usize = 128 << 10;
@@ -38,8 +35,6 @@ pub const COMMAND_BYTES_MAX: usize = 128 << 10;
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// A host that has heard no pool master for this time asks the other voters who leads. An election is over by then.
 const UNREACHED_AFTER: Duration = Duration::from_secs(2);
-/// How long a change of the group may take.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a member that was handed a command works at it.
 const HANDED_ON_TIMEOUT: Duration = Duration::from_secs(10);
 /// Before another round; one that fails at once, of a member that ends, is not to be asked for without end.
@@ -119,35 +114,6 @@ pub enum ConfirmError {
     NotMaster { master: Option<MemberId> },
     #[error("no majority confirmed in time that this member is the pool master")]
     NoMajority,
-}
-
-/// Why a change of the group failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ChangeError {
-    #[error("only the pool master changes the group, and this member is not it")]
-    NotMaster,
-    #[error("another change of the group is under way: try again")]
-    InProgress,
-    #[error("member {0} is not known to the group: add it first")]
-    NotKnown(MemberId),
-    #[error("the group would have no voters left")]
-    Empty,
-    #[error("this member was initialised before")]
-    Initialized,
-    #[error("not confirmed within {} s: a majority of the old and of the new voters has to answer", CHANGE_TIMEOUT.as_secs())]
-    Timeout,
-    #[error("this member's part of the pool has stopped: look into its log and start it again")]
-    Stopped,
-}
-
-/// What a look at the group led to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Reconciled {
-    Settled,
-    Changed(Change),
-    /// These have to catch up or come back before they may vote.
-    WaitingFor(BTreeSet<MemberId>),
-    NotMaster,
 }
 
 /// A command on its way to the pool master.
@@ -427,98 +393,6 @@ impl PoolNode {
         self.shared.confirmations.send(done).await.map_err(|_| ConfirmError::NoMajority)?;
         confirmed.await.unwrap_or(Err(ConfirmError::NoMajority))
     }
-
-    /// Found the group with this member alone, reached at `addresses`.
-    ///
-    /// # Errors
-    /// [`ChangeError::Initialized`] when the folder already holds a group.
-    pub async fn initialize(&self, addresses: &[SocketAddr]) -> Result<(), ChangeError> {
-        let members = BTreeMap::from([(self.shared.me.member.0, node_of(addresses))]);
-        match self.shared.raft.initialize(members).await {
-            Ok(()) => Ok(()),
-            Err(RaftError::APIError(_)) => Err(ChangeError::Initialized),
-            Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped),
-        }
-    }
-
-    /// Add a member that learns and does not vote. Returns when the change is committed, not when it caught up.
-    ///
-    /// # Errors
-    /// See [`ChangeError`].
-    pub async fn add_learner(&self, member: MemberId, addresses: &[SocketAddr]) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::AddNodes(BTreeMap::from([(member.0, node_of(addresses))]))).await
-    }
-
-    /// Lets a learner vote. Only tests need this: [`Self::reconcile_membership`] chooses the voters of a pool.
-    ///
-    /// # Errors
-    /// See [`ChangeError`].
-    pub async fn promote(&self, member: MemberId) -> Result<(), ChangeError> {
-        self.change(ChangeMembers::AddVoterIds(BTreeSet::from([member.0]))).await
-    }
-
-    /// Take a member out of the group altogether.
-    ///
-    /// # Errors
-    /// See [`ChangeError`].
-    pub async fn remove(&self, member: MemberId) -> Result<(), ChangeError> {
-        if self.shared.membership().voter_ids().any(|id| id == member.0) {
-            self.change(ChangeMembers::RemoveVoters(BTreeSet::from([member.0]))).await?;
-        }
-        self.change(ChangeMembers::RemoveNodes(BTreeSet::from([member.0]))).await
-    }
-
-    /// On the master: bring the group one step nearer to what the pool state calls for. To be called now and then,
-    /// and again at once after [`Reconciled::Changed`].
-    ///
-    /// # Errors
-    /// See [`ChangeError`].
-    pub async fn reconcile_membership(&self) -> Result<Reconciled, ChangeError> {
-        if !self.is_leader() {
-            self.shared.silent.forget();
-            return Ok(Reconciled::NotMaster);
-        }
-        let silent = self.shared.silent_members().await;
-        let metrics = self.shared.metrics();
-        let membership = metrics.membership_config.membership();
-        let group = Group {
-            voters: membership.voter_ids().map(MemberId).collect(),
-            members: membership.nodes().map(|(id, node)| (MemberId(*id), addresses_of(node))).collect(),
-            lag: lags(&metrics),
-            silent,
-        };
-        let state = self.shared.state.borrow().clone();
-        let change = match membership::plan(&state, self.shared.me.member, &group) {
-            Plan::Settled => return Ok(Reconciled::Settled),
-            Plan::WaitFor(members) => return Ok(Reconciled::WaitingFor(members)),
-            Plan::Change(change) => change,
-        };
-        tracing::info!(?change, "changing the consensus group");
-        match change.clone() {
-            Change::AddLearner(member, addresses) => self.add_learner(member, &addresses).await?,
-            Change::SetAddresses(member, addresses) => {
-                self.change(ChangeMembers::SetNodes(BTreeMap::from([(member.0, node_of(&addresses))]))).await?;
-            }
-            Change::SetVoters(voters) => {
-                self.change(ChangeMembers::ReplaceAllVoters(voters.iter().map(|id| id.0).collect())).await?;
-            }
-            Change::Forget(gone) => {
-                self.change(ChangeMembers::RemoveNodes(gone.iter().map(|id| id.0).collect())).await?;
-            }
-        }
-        Ok(Reconciled::Changed(change))
-    }
-
-    async fn change(&self, change: ChangeMembers<u64, openraft::BasicNode>) -> Result<(), ChangeError> {
-        // Voters that are not to vote any more go on as learners until they are removed.
-        let changed = self.shared.raft.change_membership(change, true);
-        match tokio::time::timeout(CHANGE_TIMEOUT, changed).await {
-            Err(_) => Err(ChangeError::Timeout),
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(RaftError::Fatal(_))) => Err(ChangeError::Stopped),
-            Ok(Err(RaftError::APIError(error))) => Err(change_error(error)),
-        }
-    }
 }
 
 /// The time of day, as the pool state has it: milliseconds since 1970.
@@ -526,17 +400,6 @@ impl PoolNode {
 pub fn unix_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn change_error(error: ClientWriteError<TypeConfig>) -> ChangeError {
-    match error {
-        ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_) => ChangeError::NotMaster,
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::EmptyMembership(_)) => ChangeError::Empty,
-        ClientWriteError::ChangeMembershipError(ChangeMembershipError::LearnerNotFound(one)) => {
-            ChangeError::NotKnown(MemberId(one.node_id))
-        }
-        ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => ChangeError::InProgress,
-    }
 }
 
 /// Confirm leadership for whoever asks. Those who ask while a round is under way share the next one: a round that

@@ -129,6 +129,31 @@ async fn pair() -> TestPool {
     pool
 }
 
+/// The other host may continue by the isolation rule, so the master must not continue too.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_master_of_a_pair_takes_the_other_hosts_vote_only_with_its_consent() {
+    let pool = pair().await;
+    let (master, node) = pool.master().await;
+    pool.cut(1, 2);
+    assert!(node.remove(MemberId(3 - master)).await.is_err());
+    wait_until("the master to give up", || !node.is_leader()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_hosts_are_partners_again_after_a_change_of_the_voters_that_was_interrupted() {
+    let pool = pair().await;
+    let (master, _) = pool.master().await;
+    let (node, other) = (pool.node(master), 3 - master);
+    // Heartbeats keep the master in place, and the first step of the change does not arrive.
+    *pool.starved.lock().unwrap() = Some(other);
+    assert_eq!(node.remove(MemberId(other)).await, Err(ev_pool::ChangeError::Timeout));
+    *pool.starved.lock().unwrap() = None;
+    pool.note(&node, "after the first step").await;
+    wait_note(&pool.node(other), "after the first step").await;
+    pool.settle().await;
+    wait_until("a partner", || pool.node(other).partner() == Some(MemberId(master))).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_host_that_the_pool_was_continued_without_by_the_rule_comes_back_as_what_it_was() {
     let mut pool = pair().await;
