@@ -1,10 +1,10 @@
 //! Changes what a bridge has learned about where an address is.
 
 use ev_types::ids::MacAddress;
-use futures::TryStreamExt;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::neighbour::{NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState};
 
+use crate::dump;
 use crate::links::{Action, Links, LinksError, kernel};
 
 impl Links {
@@ -15,8 +15,8 @@ impl Links {
     pub async fn forget(&self, bridge: &str, mac: MacAddress) -> Result<(), LinksError> {
         let of_bridge = NeighbourAttribute::Controller(self.get(bridge).await?.index);
         let of_address = NeighbourAttribute::LinkLayerAddress(mac.0.to_vec());
-        let all = self.handle.neighbour().dump().match_family(AddressFamily::Bridge).execute();
-        let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(kernel(Action::LookAt, bridge))?;
+        let all = dump::whole(|| self.handle.neighbour().dump().match_family(AddressFamily::Bridge).execute());
+        let all: Vec<NeighbourMessage> = all.await.map_err(kernel(Action::LookAt, bridge))?;
         for mut entry in all {
             let is_learned = matches!(entry.header.state, NeighbourState::Reachable | NeighbourState::Stale);
             if is_learned && entry.attributes.contains(&of_bridge) && entry.attributes.contains(&of_address) {

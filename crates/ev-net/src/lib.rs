@@ -11,6 +11,7 @@
 
 pub mod announce;
 pub mod arp;
+mod dump;
 mod forwarding;
 mod frame;
 pub mod gate;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt};
+use futures::StreamExt;
 use rtnetlink::packet_core::NetlinkPayload;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkMessage, State};
 use rtnetlink::packet_route::{AddressFamily, RouteNetlinkMessage};
@@ -12,6 +12,7 @@ use rtnetlink::{Handle, MulticastGroup};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::dump;
 use crate::links::{LinksError, link_name};
 
 /// How often all interfaces are read again. The kernel drops messages about changes if many arrive at once.
@@ -99,7 +100,7 @@ fn replace(states: &mut States, all: States) -> bool {
 
 async fn read_all(handle: &Handle) -> io::Result<States> {
     let links: Vec<LinkMessage> =
-        handle.link().dump().execute().try_collect().await.map_err(|error| io::Error::other(error.to_string()))?;
+        dump::whole(|| handle.link().dump().execute()).await.map_err(|error| io::Error::other(error.to_string()))?;
     Ok(links.iter().filter_map(|link| Some((link_name(link)?, watched(link)))).collect())
 }
 

@@ -12,6 +12,7 @@ use rtnetlink::packet_route::address::{AddressAttribute, AddressScope};
 use rtnetlink::packet_route::link::{InfoKind, LinkAttribute, LinkInfo, LinkMessage};
 use rtnetlink::{Handle, LinkBridge, LinkMessageBuilder, LinkUnspec};
 
+use crate::dump;
 use crate::name::is_name;
 use crate::tap::Tap;
 
@@ -244,7 +245,7 @@ impl Links {
     pub async fn addresses(&self) -> Result<Vec<(String, IpAddr)>, LinksError> {
         let links = self.all().await?;
         let look = kernel(Action::LookAt, "the host's addresses");
-        let addresses: Vec<_> = self.handle.address().dump().execute().try_collect().await.map_err(look)?;
+        let addresses = dump::whole(|| self.handle.address().dump().execute()).await.map_err(look)?;
         let name = |index: u32| {
             let link = links.iter().find(|link| link.header.index == index)?;
             link_name(link)
@@ -293,7 +294,7 @@ impl Links {
 
     pub(crate) async fn all(&self) -> Result<Vec<LinkMessage>, LinksError> {
         let look = kernel(Action::LookAt, "the host's interfaces");
-        self.handle.link().dump().execute().try_collect().await.map_err(look)
+        dump::whole(|| self.handle.link().dump().execute()).await.map_err(look)
     }
 
     async fn name_of(&self, index: u32) -> Result<String, LinksError> {

@@ -218,3 +218,24 @@ fn the_watch_tells_an_interface_from_an_earlier_one_with_the_same_name() {
         assert!(tokio::time::timeout(patience(), made_again).await.is_ok());
     });
 }
+
+/// The kernel marks a list that has changed while it was read.
+#[test]
+fn interfaces_and_addresses_are_listed_while_others_come_and_go() {
+    in_namespace(|| async {
+        for number in 0..30 {
+            ip(&format!("link add stays{number} type veth peer name peer{number}"));
+        }
+        ip("address add 192.0.2.1/24 dev stays7");
+        let script = "for n in $(seq 150); do ip link add goes type bridge; ip link del goes; done";
+        let mut changes = Command::new("sh").args(["-ec", script]).spawn().unwrap();
+        let links = Links::open().unwrap();
+        let own = [("stays7".to_owned(), "192.0.2.1".parse().unwrap())];
+        while changes.try_wait().unwrap().is_none() {
+            let (watch, one, other) = tokio::join!(LinkWatch::start(), links.addresses(), links.addresses());
+            assert_eq!(watch.unwrap().states().borrow().keys().filter(|name| name.starts_with("stays")).count(), 30);
+            assert_eq!([one.unwrap(), other.unwrap()], [own.clone(), own.clone()]);
+        }
+        assert!(changes.wait().unwrap().success());
+    });
+}
