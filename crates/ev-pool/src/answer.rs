@@ -88,7 +88,8 @@ impl Shared {
             tracing::warn!(candidate = %from.member, "no vote: {doubt}");
             return PeerResponse::Failed(doubt.to_string());
         }
-        // The library would refuse for its whole lease, unless the leader has handed over. This voter's own silence counts as that (ADR 107).
+        // The library refuses candidates during its whole lease, unless the leader has handed over to them. If this voter has heard
+        // no leader for `REFUSAL_TIME`, it tells the library that the leader has done so (ADR 107).
         let followed = self.raft.metrics().borrow_watched().vote;
         let leadership_transfer_from = (self.silence() >= REFUSAL_TIME).then_some(followed);
         let answer = self.raft.vote(VoteRequest { vote, last_log_id, leadership_transfer_from }).await;

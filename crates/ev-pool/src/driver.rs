@@ -140,7 +140,7 @@ fn stand_down_if_rescued(shared: &Shared, metrics: &Metrics) {
         tracing::info!("a host has every entry: leaving the lead to it");
     }
     let silent = leads && (rescued || standing_down);
-    // Each call wakes the consensus task.
+    // Each call of `heartbeat` wakes the consensus task, so only a change is passed on.
     if shared.standing_down.swap(silent, Ordering::Relaxed) != silent {
         shared.raft.runtime_config().heartbeat(!silent);
     }

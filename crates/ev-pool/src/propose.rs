@@ -411,9 +411,9 @@ pub(crate) async fn confirm_in_rounds(
 ) {
     let mut round = Vec::new();
     while waiting.recv_many(&mut round, ROUND_MAX).await > 0 {
-        // No earlier answer counts.
-        let anew = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(round_time);
-        let result = match raft.ensure_linearizable(anew).await {
+        // The voters must answer new heartbeats. Their answers to earlier ones do not count.
+        let new_heartbeats = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(round_time);
+        let result = match raft.ensure_linearizable(new_heartbeats).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ConfirmError::NotMaster { master: forward.leader_id.map(MemberId) })

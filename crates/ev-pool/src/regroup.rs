@@ -106,7 +106,7 @@ impl PoolNode {
             silent,
         };
         let state = self.shared.state.borrow().clone();
-        // After a change that has stopped halfway, the right members can vote in two sets. Then nobody has a partner.
+        // An interrupted change leaves the old and the new set of voters in force. A host that only one set names can't use the isolation rule.
         let is_halfway = membership.get_joint_config().len() > 1 && state.members.contains_key(&self.shared.me.member);
         let change = match membership::plan(&state, self.shared.me.member, &group) {
             Plan::Settled if is_halfway => Change::SetVoters(group.voters),
