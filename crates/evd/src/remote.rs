@@ -90,7 +90,7 @@ async fn ask_with_json(
 /// The host can't be reached or broke off, or another member has its address.
 pub async fn forward(member: &Member, to: SocketAddr, mut request: Request<Body>) -> Result<Response, ApiError> {
     strip(&mut request);
-    send(member, to, request).await
+    connect(member, to).await?.send(member, request).await
 }
 
 /// The same for a client at the address `from`, with its token if it has one: the other host gives it no more rights than this client has.
@@ -104,17 +104,23 @@ pub async fn forward_for(
     token: Option<&AdminToken>,
     from: IpAddr,
 ) -> Result<Response, ApiError> {
-    strip(&mut request);
+    speak_for(&mut request, token, from)?;
+    connect(member, to).await?.send(member, request).await
+}
+
+/// Makes `request` that of the client at the address `from`.
+pub(crate) fn speak_for(request: &mut Request<Body>, token: Option<&AdminToken>, from: IpAddr) -> Result<(), ApiError> {
+    strip(request);
     let value = |text: String| HeaderValue::try_from(text).map_err(|error| internal("passing on a request", &error));
     if let Some(token) = token {
         request.headers_mut().insert(header::AUTHORIZATION, value(format!("Bearer {token}"))?);
     }
     request.headers_mut().insert(PASSED_ON_FOR, value(from.to_string())?);
-    send(member, to, request).await
+    Ok(())
 }
 
 /// Removes what the client has said about itself: the other host takes the request for this host's.
-fn strip(request: &mut Request<Body>) {
+pub(crate) fn strip(request: &mut Request<Body>) {
     for name in [header::AUTHORIZATION.as_str(), header::ORIGIN.as_str(), SENT_BY_PAGE, PASSED_ON_FOR] {
         request.headers_mut().remove(name);
     }
@@ -132,7 +138,7 @@ pub async fn open<R: Route>(member: &Member, to: SocketAddr, key: &str) -> Resul
         .header(header::UPGRADE, "evenkeel-stream")
         .body(Body::empty())
         .map_err(|error| internal("making a request", &error))?;
-    let sent = connect(member, to).await?.send_request(request).await;
+    let sent = connect(member, to).await?.sender.send_request(request).await;
     let mut response = sent.map_err(|error| unreachable(to, &error))?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let stream = hyper::upgrade::on(&mut response).await;
@@ -170,32 +176,41 @@ fn unreachable(to: SocketAddr, error: &dyn std::fmt::Display) -> ApiError {
         .hint("see ev host-list for the state of the hosts")
 }
 
-async fn send(member: &Member, to: SocketAddr, mut request: Request<Body>) -> Result<Response, ApiError> {
-    *request.uri_mut() = request
-        .uri()
-        .path_and_query()
-        .and_then(|path| path.as_str().parse().ok())
-        .unwrap_or_else(|| hyper::Uri::from_static("/"));
-    let inbound = hyper::upgrade::on(&mut request);
-    let sent = connect(member, to).await?.send_request(request).await;
-    let mut response = sent.map_err(|error| unreachable(to, &error))?;
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let (outbound, silence) = (hyper::upgrade::on(&mut response), silence_of(member, to));
-        tokio::spawn(async move {
-            if let (Ok(inbound), Ok(outbound)) = (inbound.await, outbound.await) {
-                let (mut inbound, mut outbound) = (TokioIo::new(inbound), TokioIo::new(outbound));
-                tokio::select! {
-                    _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound) => {}
-                    () = silence => {}
+/// A connection to the API of another host, over which nothing was sent yet.
+pub(crate) struct Connection {
+    to: SocketAddr,
+    sender: SendRequest<Body>,
+}
+
+impl Connection {
+    /// Sends `request` as it is, and joins both byte streams after an upgrade.
+    pub(crate) async fn send(self, member: &Member, mut request: Request<Body>) -> Result<Response, ApiError> {
+        let Self { to, mut sender } = self;
+        *request.uri_mut() = request
+            .uri()
+            .path_and_query()
+            .and_then(|path| path.as_str().parse().ok())
+            .unwrap_or_else(|| hyper::Uri::from_static("/"));
+        let inbound = hyper::upgrade::on(&mut request);
+        let mut response = sender.send_request(request).await.map_err(|error| unreachable(to, &error))?;
+        if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+            let (outbound, silence) = (hyper::upgrade::on(&mut response), silence_of(member, to));
+            tokio::spawn(async move {
+                if let (Ok(inbound), Ok(outbound)) = (inbound.await, outbound.await) {
+                    let (mut inbound, mut outbound) = (TokioIo::new(inbound), TokioIo::new(outbound));
+                    tokio::select! {
+                        _ = tokio::io::copy_bidirectional(&mut inbound, &mut outbound) => {}
+                        () = silence => {}
+                    }
                 }
-            }
-        });
+            });
+        }
+        Ok(response.map(Body::new))
     }
-    Ok(response.map(Body::new))
 }
 
 /// Connects to the API of a host of the pool.
-async fn connect(member: &Member, to: SocketAddr) -> Result<SendRequest<Body>, ApiError> {
+pub(crate) async fn connect(member: &Member, to: SocketAddr) -> Result<Connection, ApiError> {
     let unreachable = |error: &dyn std::fmt::Display| unreachable(to, error);
     let attempt = async {
         let stream = TcpStream::connect(to).await?;
@@ -220,7 +235,7 @@ async fn connect(member: &Member, to: SocketAddr) -> Result<SendRequest<Body>, A
     let (sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(|error| unreachable(&error))?;
     tokio::spawn(connection.with_upgrades());
-    Ok(sender)
+    Ok(Connection { to, sender })
 }
 
 /// Most bytes of another daemon's answer that are read into memory.

@@ -101,3 +101,24 @@ fn a_file_for_a_supporter_has_a_part_of_each_member_that_answers() {
     }
     assert!(!names.iter().any(|name| name.starts_with("h2/")), "{names:?}");
 }
+
+#[test]
+fn a_command_just_after_the_end_of_the_pool_master_is_answered_by_the_next_one() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    // A host without its daemon refuses connections. A host without power is silent.
+    for has_power in [true, false] {
+        let master = eventually("three voters", LIMIT, || {
+            let view: PoolView = pool.try_json("h1", &["pool-show"]).map_err(|failure| failure.to_string())?;
+            let is_whole = view.members.iter().all(|member| member.votes && member.reachable) && view.alerts.is_empty();
+            view.master.clone().filter(|_| is_whole).ok_or_else(|| format!("{view:?}"))
+        });
+        let other = if master == "h1" { "h2" } else { "h1" };
+        if has_power {
+            lab.kill_program(&master, "evd").expect("it runs");
+        } else {
+            lab.kill(&master).expect("it runs");
+        }
+        let _: JoinToken = pool.json(other, &["host-token"]);
+    }
+}

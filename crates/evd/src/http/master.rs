@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use ev_api::route::AnsweredBy;
 use ev_api::{ApiError, ErrorCode};
+use tokio::time::Instant;
 
 use super::answer::Instead;
 use super::web_pages::is_of_page;
@@ -15,33 +16,41 @@ use crate::errors::refuse;
 use crate::host::clock;
 use crate::pool::heartbeats::SILENCE;
 use crate::pool::member::Member;
-use crate::remote;
+use crate::remote::{self, Connection};
 
 /// How long a request waits for an election that is under way.
 const MASTER_WAIT: Duration = Duration::from_secs(3);
+/// How many pool masters in a row a request tries.
+const MASTERS_MAX: usize = 3;
 
 /// Gives the request back if this host answers it. Otherwise a request of a browser, or through the local socket, is sent on to the master. Other
 /// programs are told where it is.
-pub async fn pass_on(app: &App, by: AnsweredBy, door: Door, request: Request) -> Result<Request, Instead> {
+pub async fn pass_on(app: &App, by: AnsweredBy, door: Door, mut request: Request) -> Result<Request, Instead> {
     if by == AnsweredBy::Asked {
         return Ok(request);
     }
     let member = app.member()?;
-    wait_for_master(&member).await;
-    if member.is_master() {
-        return Ok(request);
-    }
-    match (member.master_api(), by) {
-        (Some(_), AnsweredBy::MasterIfAny) if is_master_cut_off(&member) => Ok(request),
-        (Some(address), _) => Err(ask_master(&member, address, door, request).await),
-        // What is wrong has to be said just then.
-        (None, AnsweredBy::MasterIfAny) => Ok(request),
-        (None, AnsweredBy::Master | AnsweredBy::Asked) => {
-            let message = format!("the pool has no master at present: {}", member.node.silence().await);
-            let hint = "more than half of its voters must be up and reach each other; ev pool-show says what is wrong";
-            Ok(refuse(ErrorCode::NoMaster, message, hint)?)
+    for _ in 0..MASTERS_MAX {
+        wait_for_master(&member).await;
+        if member.is_master() {
+            return Ok(request);
+        }
+        let address = match (member.master_api(), by) {
+            (Some(_), AnsweredBy::MasterIfAny) if is_master_cut_off(&member) => return Ok(request),
+            (Some(address), _) => address,
+            // What is wrong has to be said just then.
+            (None, AnsweredBy::MasterIfAny) => return Ok(request),
+            (None, AnsweredBy::Master | AnsweredBy::Asked) => break,
+        };
+        request = to_pass_on(door, request, address).await?;
+        match connect(&member, address).await {
+            Some(connection) => return Err(ask_master(&member, connection, door, request).await),
+            None => tracing::debug!(%address, "the pool master has changed before a request reached it"),
         }
     }
+    let message = format!("the pool has no master at present: {}", member.node.silence().await);
+    let hint = "more than half of its voters must be up and reach each other; ev pool-show says what is wrong";
+    Ok(refuse(ErrorCode::NoMaster, message, hint)?)
 }
 
 /// Whether the pool master leads over a private link only. Its API is on the management network.
@@ -50,29 +59,62 @@ fn is_master_cut_off(member: &Member) -> bool {
     heard.is_some_and(|at| clock::now().since(at) >= SILENCE)
 }
 
-async fn ask_master(member: &Member, address: SocketAddr, door: Door, request: Request) -> Instead {
+/// The request, if this host passes it on. Otherwise the error names the pool master's address.
+async fn to_pass_on(door: Door, request: Request, master: SocketAddr) -> Result<Request, ApiError> {
     match door {
-        Door::Local => match remote::forward(member, address, request).await {
-            Ok(response) => Instead(response),
-            Err(error) => ApiError { error: ErrorCode::NoMaster, ..error }.into(),
-        },
+        Door::Local => Ok(request),
         // A browser perhaps trusts only the certificate of the host that its page came from. A standby site perhaps reaches only this host.
-        Door::Remote(from) if is_of_page(request.headers()) || request.uri().path().starts_with("/v1/for-standby/") => {
-            let token = auth::token(request.headers());
-            let passed_on = async {
-                let request = if token.is_none() { whole(request).await? } else { request };
-                remote::forward_for(member, address, request, token.as_ref(), from).await
-            };
-            match passed_on.await {
-                Ok(response) => Instead(response),
-                Err(error) => error.into(),
+        Door::Remote(_) if is_of_page(request.headers()) || request.uri().path().starts_with("/v1/for-standby/") => {
+            if auth::token(request.headers()).is_none() {
+                whole(request).await
+            } else {
+                Ok(request)
             }
         }
         Door::Host(..) | Door::Remote(_) => {
-            let mut error = ApiError::new(ErrorCode::NotMaster, format!("the pool master is at {address}"));
-            error.master = Some(address);
-            error.into()
+            let mut error = ApiError::new(ErrorCode::NotMaster, format!("the pool master is at {master}"));
+            error.master = Some(master);
+            Err(error)
         }
+    }
+}
+
+/// Connects to the pool master at `address`. `None` if it has lost its place meanwhile: the pool notices the end of its master only after a moment.
+async fn connect(member: &Member, address: SocketAddr) -> Option<Result<Connection, ApiError>> {
+    let (mut leadership, noticed_by) = (member.node.leadership(), Instant::now() + MASTER_WAIT);
+    let is_replaced = async { while member.master_api() == Some(address) && leadership.changed().await.is_ok() {} };
+    let attempt = async {
+        let connection = remote::connect(member, address).await;
+        if connection.is_err() {
+            tokio::time::sleep_until(noticed_by).await;
+        }
+        connection
+    };
+    tokio::select! {
+        connection = attempt => Some(connection),
+        () = is_replaced => None,
+    }
+}
+
+async fn ask_master(
+    member: &Member,
+    connection: Result<Connection, ApiError>,
+    door: Door,
+    mut request: Request,
+) -> Instead {
+    let answer = async {
+        if let Door::Remote(from) = door {
+            let token = auth::token(request.headers());
+            remote::speak_for(&mut request, token.as_ref(), from)?;
+        } else {
+            remote::strip(&mut request);
+        }
+        connection?.send(member, request).await
+    };
+    match answer.await {
+        Ok(response) => Instead(response),
+        Err(error) if matches!(door, Door::Local) => ApiError { error: ErrorCode::NoMaster, ..error }.into(),
+        Err(error) => error.into(),
     }
 }
 
