@@ -242,3 +242,29 @@ fn an_uplink_that_another_program_takes_out_of_its_bridge_is_put_back_at_once() 
     waits.sort();
     assert!(waits[2] < Duration::from_secs(2), "{waits:?}");
 }
+
+#[test]
+fn the_pool_keeps_deciding_while_the_system_disk_of_its_master_hangs() {
+    let lab = TestLab::up(2, 1);
+    let (protected, load, _) = sound(&lab);
+    let (pool, limit) = (protected.pool, Duration::from_secs(15));
+    let master = pool.master("h1");
+    let other = protected.other_than(&master);
+    lab.hang_disk(&master, DiskKind::System).unwrap();
+    // At first the master leads on. These changes are more than its queue of writes holds.
+    let mut longest = Duration::ZERO;
+    for minutes in 61..=260 {
+        let began = Instant::now();
+        let change = ["pool-set".to_owned(), format!("--keep-deleted={minutes}m")];
+        eventually("a change", limit, || pool.ev(&other, &change).inspect_err(|failure| println!("{failure}")));
+        longest = longest.max(began.elapsed());
+    }
+    println!("the longest change took {longest:?}");
+    assert!(longest < ev_pace::deadline(limit));
+    assert_eq!(pool.master(&other), other);
+    load.wait_for_more(50, LIMIT);
+    lab.answer_disk(&master, DiskKind::System).unwrap();
+    pool.alerts_end(&other);
+    protected.assert_nothing_lost(load);
+    protected.assert_owner_moved(0..=0);
+}

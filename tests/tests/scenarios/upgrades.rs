@@ -442,3 +442,29 @@ fn a_pool_of_release_0_2_is_refused_as_the_source_of_a_standby_site() {
         .unwrap_err();
     assert!(refusal.contains("too old") && refusal.contains("ev pool-upgrade"), "{refusal}");
 }
+
+#[test]
+fn a_host_that_has_missed_more_than_the_log_keeps_gets_the_pool_state_from_the_other_release() {
+    let lab = TestLab::bare(3);
+    let (hosts, third) = install_pool(&lab, |machine, package| machine.install_released("cae0c16", package));
+    hosts[1].install_from_repository("evenkeel");
+    assert_ne!(hosts[0].version("evenkeel"), hosts[1].version("evenkeel"));
+    wait_for_pool(&hosts[0], "all members", |_| true);
+    let change = |host: &Machine| eventually("a change", LIMIT, || host.run("ev pool-set --keep-deleted 1h"));
+
+    hosts[1].ok("systemctl stop evd");
+    for (ahead, behind, name) in [(&hosts[0], &hosts[1], "from-old"), (&hosts[1], &hosts[0], "from-new")] {
+        change(ahead);
+        ahead.ok(&format!("ev token-create --name {name} --role viewer"));
+        // Each 500th entry makes a snapshot, and the log keeps 100 entries before it.
+        ahead.ok("for minutes in $(seq 61 700); do ev pool-set --keep-deleted ${minutes}m || exit; done");
+        behind.ok("systemctl start evd");
+        third.ok("systemctl stop ev-quorumd");
+        change(ahead);
+        third.ok("systemctl start ev-quorumd");
+        wait_for_pool(ahead, "all members", |_| true);
+        ahead.ok("systemctl stop evd");
+        change(behind);
+        assert!(behind.ok("ev token-list").contains(name));
+    }
+}
