@@ -235,6 +235,20 @@ fn the_alert_of_a_guest_that_ends_again_and_again_stays_during_its_next_start() 
 }
 
 #[test]
+fn one_missed_answer_does_not_end_the_alert_of_a_vote() {
+    let mut site = Site::new();
+    site.server = Answered { confirms: false, ..NEAR };
+    site.pass(8);
+    let (events, now, mut out) = (site.state.next_event, at(site.now_ms), Vec::new());
+    site.master.members_answered(now, [(H2, NEAR)].into());
+    site.master.tick(now, site.now_ms, &site.state, &mut out);
+    out.into_iter().for_each(|command| drop(site.state.run(command)));
+    assert!(!site.survives(Failure::Host(H1)), "{:?}", site.titles());
+    site.pass(8);
+    assert_eq!(site.state.next_event, events);
+}
+
+#[test]
 fn a_quorum_server_that_answers_and_confirms_nothing_does_not_count() {
     let far = |ms, confirms| Answered { round_trip: Duration::from_millis(ms), confirms, ..NEAR };
     let full = Answered { confirms: false, stopped: Some("no space".to_owned()), disk: Some(DiskFault::Full), ..NEAR };

@@ -25,6 +25,8 @@ struct Tried {
     last: Answered,
     trips: VecDeque<Duration>,
     unconfirmed_since: Option<Instant>,
+    /// It has answered none of the questions since then.
+    missed_since: Option<Instant>,
 }
 
 impl Tried {
@@ -38,7 +40,7 @@ impl Tried {
 pub struct Voters {
     /// Voters that do not answer, and since when.
     silent_since: BTreeMap<MemberId, Instant>,
-    /// The members that answer. Empty: they were not asked yet.
+    /// The members that answer, or did until less than [`SILENCE`] ago. Empty: they were not asked yet.
     tried: BTreeMap<MemberId, Tried>,
 }
 
@@ -58,16 +60,18 @@ impl Voters {
             trips.push_front(last.round_trip);
             trips.truncate(TRIPS);
             let unconfirmed_since = (!last.confirms).then(|| since.unwrap_or(now));
-            self.tried.insert(member, Tried { last, trips, unconfirmed_since });
+            self.tried.insert(member, Tried { last, trips, unconfirmed_since, missed_since: None });
         }
+        before.retain(|_, old| now.since(*old.missed_since.get_or_insert(now)) < SILENCE);
+        self.tried.append(&mut before);
     }
 
     pub(super) fn add(&self, view: View<'_>, wanted: &mut Wanted) {
         let state = view.state;
         for member in state.members.values() {
             let standing = state.alerts_of_vote(member.id);
-            let Some(tried) = self.tried.get(&member.id) else {
-                if self.tried.is_empty() {
+            let Some(tried) = self.tried.get(&member.id).filter(|tried| tried.missed_since.is_none()) else {
+                if self.tried.is_empty() || self.tried.contains_key(&member.id) {
                     wanted.keep(standing);
                 }
                 continue;
