@@ -33,28 +33,35 @@ struct Found {
 pub(crate) struct DiskWatch {
     found: Arc<Mutex<Found>>,
     first_asked: OnceLock<Instant>,
-    _ends: mpsc::Sender<()>,
+    wakes: mpsc::Sender<()>,
 }
 
 impl DiskWatch {
     pub(crate) fn start(dir: PathBuf, role: Role) -> io::Result<Self> {
         let interval = if role == Role::Quorum { QUORUM_INTERVAL } else { INTERVAL };
-        let (found, (ends, ended)) = (Arc::<Mutex<Found>>::default(), mpsc::channel());
+        let (found, (wakes, woken)) = (Arc::<Mutex<Found>>::default(), mpsc::channel());
         let of_thread = Arc::clone(&found);
         std::thread::Builder::new().name("system-disk".to_owned()).spawn(move || {
             let lock = || of_thread.lock().unwrap_or_else(PoisonError::into_inner);
             let mut file = None;
-            while ended.recv_timeout(interval) == Err(mpsc::RecvTimeoutError::Timeout) {
+            while let cause @ (Ok(()) | Err(mpsc::RecvTimeoutError::Timeout)) = woken.recv_timeout(interval) {
                 let begun = Instant::now();
                 lock().trial_since = Some(begun);
                 let fault = try_disk(&dir, &mut file).err().map(|error| match error.kind() {
                     ErrorKind::StorageFull | ErrorKind::QuotaExceeded => DiskFault::Full,
                     _ => DiskFault::Fails,
                 });
-                *lock() = Found { trial_since: None, fault, worked: fault.is_none().then_some(begun) };
+                // An extra trial allows no restart, so restarts stay an interval apart.
+                let worked = (fault.is_none() && cause.is_err()).then_some(begun);
+                *lock() = Found { trial_since: None, fault, worked };
             }
         })?;
-        Ok(Self { found, first_asked: OnceLock::new(), _ends: ends })
+        Ok(Self { found, first_asked: OnceLock::new(), wakes })
+    }
+
+    /// Makes an extra trial, without waiting for its result.
+    pub(crate) fn try_now(&self) {
+        let _ = self.wakes.send(());
     }
 
     /// Whether the last trial succeeded, and began after the first call of this function. An older one says nothing about a failure.

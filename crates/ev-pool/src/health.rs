@@ -33,6 +33,7 @@ impl Shared {
     /// After one failed write, the database refuses all others. The consensus would notice that only at the next change of the pool.
     pub(crate) async fn stop_after_write_failure(&self) {
         if self.write_failure.clone().wait_for(Option::is_some).await.is_ok() {
+            self.disk.try_now();
             // It may have stopped already.
             let _ = self.raft.shutdown().await;
         }

@@ -194,6 +194,26 @@ fn a_quorum_server_whose_disk_has_failed_does_not_count_and_votes_again_when_the
     eventually("a change with the vote of q1", LIMIT, || pool.ev("h1", &["pool-set", "--keep-deleted", "1h"]));
 }
 
+/// Each fault comes just after the server's start, so the next regular trial of its disk is far away.
+#[test]
+fn the_first_alert_names_a_quorum_servers_disk_although_a_change_of_the_pool_fails_before_the_next_trial() {
+    let lab = TestLab::up(2, 1);
+    let pool = Pool::create(&lab);
+    let first_alert_of = |fault: &dyn Fn()| {
+        pool.alerts_end("h1");
+        let before = pool.newest_event("h1");
+        fault();
+        for hours in 1..=10 {
+            eventually("a change", LIMIT, || pool.ev("h1", &["pool-set", "--keep-deleted", &format!("{hours}h")]));
+        }
+        pool.only_alert("h1", "system-disk-fails");
+        pool.first_alert_after("h1", before).unwrap()
+    };
+    assert_eq!(first_alert_of(&|| lab.fill_disk("q1", DiskKind::System, 0).unwrap()), "system-disk-fails");
+    lab.unfill_disk("q1", DiskKind::System).unwrap();
+    assert_eq!(first_alert_of(&|| lab.fail_disk("q1", DiskKind::System).unwrap()), "system-disk-fails");
+}
+
 #[test]
 fn a_quorum_server_with_the_address_of_a_guest_is_an_alert_and_counts_in_the_forecast() {
     let lab = TestLab::up(2, 1);
