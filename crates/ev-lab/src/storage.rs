@@ -174,24 +174,23 @@ pub fn repair(plan: &Plan, node: &Node, disk: DiskKind, kind: RepairKind, storag
 pub fn fill(plan: &Plan, node: &Node, disk: DiskKind, leave: u64) -> Result<(), LabError> {
     let point = plan.mount_point(node, disk);
     let filler = point.join(FILLER);
-    let stat = rustix::fs::statvfs(&point).map_err(|error| LabError::File {
-        action: "measure",
-        path: point.clone(),
-        cause: error.into(),
-    })?;
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    // Space that the file system keeps for its own tables cannot be had: halve what is asked for until nothing more fits.
-    let want = free.saturating_sub(leave);
-    let (mut taken, mut step) = (0, want);
-    while step >= FILL_STEP_BYTES_MIN && taken < want {
-        let (offset, length) = (taken.to_string(), step.min(want - taken).to_string());
-        match run("fallocate", &["--offset", &offset, "--length", &length, &text(&filler)]) {
-            Ok(_) => taken += step,
-            Err(LabError::Tool { .. }) => step /= 2,
+    let mut step_max = u64::MAX;
+    loop {
+        let stat = rustix::fs::statvfs(&point).map_err(|error| LabError::file("measure", &point)(error.into()))?;
+        let excess = stat.f_bavail.saturating_mul(stat.f_frsize).saturating_sub(leave);
+        // A nearly full XFS can lose twice as much free space as a file takes (Linux 7.3).
+        let step = (excess / 2).max(FILL_STEP_BYTES_MIN).min(step_max);
+        if excess.min(step) < FILL_STEP_BYTES_MIN {
+            return Ok(());
+        }
+        let taken = fs::metadata(&filler).map_or(0, |filler| filler.len());
+        match run("fallocate", &["--offset", &taken.to_string(), "--length", &step.to_string(), &text(&filler)]) {
+            Ok(_) => {}
+            // Space that the file system keeps for its own tables can't be had.
+            Err(LabError::Tool { .. }) => step_max = step / 2,
             Err(error) => return Err(error),
         }
     }
-    Ok(())
 }
 
 /// Gives the room of [`fill`] back.

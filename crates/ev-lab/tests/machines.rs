@@ -142,6 +142,17 @@ fn a_full_disk_takes_no_more_until_it_is_emptied() {
 }
 
 #[test]
+fn a_filled_disk_has_the_room_that_was_asked_for() {
+    let lab = TestLab::up("room");
+    for leave in [512 << 20, 32 << 20, 8 << 20] {
+        lab.fill_disk("h1", DiskKind::Storage, leave).expect("fills it");
+        let room = rustix::fs::statvfs(lab.state("h1").join("vms")).expect("it is mounted");
+        let free = room.f_bavail * room.f_frsize;
+        assert!(free.abs_diff(leave) < 1 << 20, "{free} bytes are free, not {leave}");
+    }
+}
+
+#[test]
 fn cuts_lose_what_they_should_and_nothing_else() {
     let lab = TestLab::up("cut");
     lab.cut("h1", "h2", Some(Network::Management), Direction::BothWays).expect("cuts");

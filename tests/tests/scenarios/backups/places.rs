@@ -80,12 +80,7 @@ fn a_folder_needs_a_confirmation_on_a_hosts_drive_and_shows_its_room_and_its_las
     add("nas", &nas, "--allow-local=false").expect("it has a drive of its own");
     let target = || rows(pool, "backup-target-list").pop().expect("it is listed");
     assert!(target()["free_bytes"].as_u64() > Some(64 << 20), "{}", target());
-    // On Linux 7.3, a nearly full XFS loses more free space than a file takes. So the room comes from a deleted file.
-    let room = lab.further("h2", "room");
-    std::fs::write(&room, vec![1; 32 << 20]).expect("it is written");
-    std::fs::File::open(&room).and_then(|file| file.sync_all()).expect("it is flushed");
-    lab.fill_disk("h2", DiskKind::Further, 0).expect("fills");
-    std::fs::remove_file(&room).expect("it is there");
+    lab.fill_disk("h2", DiskKind::Further, 32 << 20).expect("fills");
     root(pool, "vm-backup shop --to nas --wait");
     wait_for_alert(pool, "the backup target nas has less than", true);
     lab.unfill_disk("h2", DiskKind::Further).expect("empties");
