@@ -49,7 +49,21 @@ impl Lab {
         for group in [root.clone(), root.join(self.plan().cgroup())] {
             write(group.join("cgroup.subtree_control"), "+io +memory".to_owned())?;
         }
+        self.set_storage_speed(name, flush, bytes_per_s)
+    }
+
+    /// Changes the speed that [`Lab::restart_with_slow_storage`] has set, while the host runs.
+    pub fn set_storage_speed(&self, name: &str, flush: Duration, bytes_per_s: u64) -> Result<(), LabError> {
+        let node = self.running(name)?;
         let device = run("mountpoint", &["--fs-devno", &text(&self.plan().mount_point(node, DiskKind::Storage))])?;
-        write(self.cgroup(node).path().join("io.max"), format!("{} wbps={bytes_per_s}", device.trim()))
+        let (major, minor) = device.trim().split_once(':').unwrap_or_default();
+        let dmsetup = |words: &[&str]| run("dmsetup", &[words, &["--noudevsync", "-j", major, "-m", minor]].concat());
+        let table = dmsetup(&["table"])?;
+        // The time of a flush is the last word.
+        let (rest, _) = table.trim().rsplit_once(' ').unwrap_or_default();
+        dmsetup(&["reload", "--table", &format!("{rest} {}", flush.as_millis())])?;
+        dmsetup(&["resume", "--nolockfs"])?;
+        let path = self.cgroup(node).path().join("io.max");
+        fs::write(&path, format!("{major}:{minor} wbps={bytes_per_s}")).map_err(LabError::file("write", path))
     }
 }
