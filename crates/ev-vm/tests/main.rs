@@ -1,5 +1,6 @@
 //! Tests with a real QEMU. All files are one program, because each further program makes the build longer.
 
+mod benchmark;
 mod boot_order;
 mod checkpoint;
 mod clock;

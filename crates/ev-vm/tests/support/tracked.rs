@@ -15,7 +15,9 @@ use tokio::time::sleep;
 use super::{Ending, Folders, patience, qemus, tcg};
 
 fn target() -> PathBuf {
-    ev_testkit::build_folder().parent().unwrap().to_owned()
+    // The benchmarks are examples, and Cargo puts these into a folder of their own.
+    let folder = ev_testkit::build_folder();
+    folder.ancestors().nth(if folder.ends_with("examples") { 2 } else { 1 }).unwrap().to_owned()
 }
 
 /// The preloaded library, made anew if its sources changed: no test program depends on it, as it can't be linked.
