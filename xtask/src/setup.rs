@@ -56,7 +56,7 @@ const OF_TESTS: [&str; 17] = [
     "xz-utils",
 ];
 /// The release of the test runner that is built if none is installed.
-const NEXTEST: &str = "cargo-nextest@0.9.155";
+const NEXTEST: &str = "cargo-nextest@0.9.154";
 
 /// The two that must come from the same suite: a newer `qemu-utils` and an older `qemu-system-x86` exclude each other.
 const QEMU_PACKAGES: [&str; 2] = ["qemu-system-x86", "qemu-utils"];
